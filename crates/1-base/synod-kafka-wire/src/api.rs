@@ -1,5 +1,7 @@
 //! The APIs that Synod serves, with their versions.
 
+use bytes::Bytes;
+
 use crate::messages::*;
 use crate::{Field, MalformedMessage, Reader, Writer};
 
@@ -20,11 +22,31 @@ impl Api {
         self.type_name.trim_end_matches("Request")
     }
 
-    /// The highest version that a broker accepts.
+    /// The highest version that a broker accepts. It accepts all below, down to 0.
     #[doc(hidden)]
     #[must_use]
     pub fn max_served_version(&self) -> i16 {
-        EXTENDED_APIS.iter().find(|own| own.key == self.key).unwrap_or(self).max_version
+        let extended = EXTENDED_APIS.iter().map(|own| (own.key, own.max_version));
+        let mut newer = NEWEST_VERSIONS.into_iter().chain(extended);
+        newer.find(|(key, _)| *key == self.key).map_or(self.max_version, |(_, version)| version)
+    }
+
+    /// Whether this version has [IDs in the place of topic names](crate::topic_id).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_topic_ids(&self, version: i16) -> bool {
+        match self.key {
+            ProduceRequest::KEY | FetchRequest::KEY => version >= 13,
+            OffsetCommitRequest::KEY | OffsetFetchRequest::KEY => version >= 10,
+            TxnOffsetCommitRequest::KEY => version >= 6,
+            _ => false,
+        }
+    }
+
+    pub(crate) fn reader(&self, input: Bytes, version: i16) -> Reader {
+        let mut reader = Reader::new(input, version, self.is_flexible(version));
+        reader.has_topic_ids = self.has_topic_ids(version);
+        reader
     }
 
     pub(crate) fn is_flexible(&self, version: i16) -> bool {
@@ -75,21 +97,39 @@ macro_rules! apis {
     };
 }
 
+/// The newest versions of Kafka 4.4 that only other clients send. They use the structs of the older ones.
+const NEWEST_VERSIONS: [(i16, i16); 13] = [
+    (ProduceRequest::KEY, 13),
+    (FetchRequest::KEY, 18),
+    (ListOffsetsRequest::KEY, 11),
+    (MetadataRequest::KEY, 13),
+    (OffsetCommitRequest::KEY, 10),
+    (OffsetFetchRequest::KEY, 10),
+    (FindCoordinatorRequest::KEY, 6),
+    (DescribeGroupsRequest::KEY, 6),
+    (InitProducerIdRequest::KEY, 5),
+    (AddOffsetsToTxnRequest::KEY, 4),
+    (TxnOffsetCommitRequest::KEY, 6),
+    (DescribeLogDirsRequest::KEY, 5),
+    (DeleteGroupsRequest::KEY, 3),
+];
+
 apis! {
     /// The APIs that have grown since their release. Their rows in [`APIS`] cannot change: programs build
-    /// those structs, and the client sends that version to older nodes too.
+    /// those structs, and the client sends that version to older nodes too. A key's newest row is first.
     EXTENDED_APIS:
     0, 0..=12, 9, Latest<ProduceRequest> => ProduceResponse;
     2, 1..=9, 6, Latest<ListOffsetsRequest> => ListOffsetsResponse;
+    18, 0..=5, 3, ApiVersionsV5Request => FeaturesResponse;
     18, 0..=4, 3, Latest<ApiVersionsRequest> => FeaturesResponse;
+    24, 4..=5, 3, AddPartitionsToTxnV4Request => AddPartitionsToTxnV4Response;
     26, 0..=5, 3, Latest<EndTxnRequest> => EndTxnResponse;
     28, 0..=5, 3, Latest<TxnOffsetCommitRequest> => PartitionErrorsResponse;
     60, 0..=2, 0, DescribeClusterV2Request => DescribeClusterV2Response;
     66, 0..=2, 0, ListTransactionsV2Request => ListTransactionsResponse;
 }
 
-// Key, versions, and the first flexible version. Older librdkafka switches features off unless Produce,
-// FindCoordinator and InitProducerId start at version 0.
+// Key, versions, and the first flexible version.
 apis! {
     /// All of them, in the versions that Synod's client sends.
     APIS:

@@ -289,22 +289,44 @@ impl BatchEncoder {
     }
 
     fn encode_with(&self, flags: i16, records: &[Record]) -> Bytes {
-        let (base_timestamp, mut encoded) = (records[0].timestamp, Encoder::new());
-        for (delta, record) in records.iter().enumerate() {
-            record.encode(base_timestamp, delta, &mut encoded);
-        }
+        let mut encoded = EncodedRecords::default();
+        records.iter().for_each(|record| encoded.push(record));
+        self.finish(flags, encoded)
+    }
+
+    pub(crate) fn finish(&self, flags: i16, records: EncodedRecords) -> Bytes {
+        let EncodedRecords { bytes, count, timestamps } = records;
+        let (base_timestamp, max_timestamp) = timestamps.expect("a batch has a record");
         let header = BatchHeader {
             base_offset: 0,
             size_bytes: 0,
             attributes: flags | self.compression as i16,
-            last_offset_delta: records.len() as i32 - 1,
+            last_offset_delta: count as i32 - 1,
             base_timestamp,
-            max_timestamp: records.iter().fold(base_timestamp, |max, one| max.max(one.timestamp)),
+            max_timestamp,
             producer: self.producer,
             base_sequence: self.base_sequence,
-            record_count: records.len() as i32,
+            record_count: count as i32,
         };
-        header.seal(self.compression, &encoded.into_vec())
+        header.seal(self.compression, &bytes.into_vec())
+    }
+}
+
+/// The records of a new batch.
+#[derive(Default)]
+pub(crate) struct EncodedRecords {
+    bytes: Encoder,
+    pub count: usize,
+    /// The first and the largest.
+    timestamps: Option<(i64, i64)>,
+}
+
+impl EncodedRecords {
+    pub fn push(&mut self, record: &Record) {
+        let (base, max) = self.timestamps.get_or_insert((record.timestamp, record.timestamp));
+        *max = record.timestamp.max(*max);
+        record.encode(*base, self.count, &mut self.bytes);
+        self.count += 1;
     }
 }
 
@@ -336,7 +358,7 @@ impl AbortedFilter {
 }
 
 const LENGTH_END: usize = 12;
-const MAGIC_AT: usize = 16;
+pub(crate) const MAGIC_AT: usize = 16;
 const CHECKED_FROM: usize = 21;
 const MAGIC: u8 = 2;
 

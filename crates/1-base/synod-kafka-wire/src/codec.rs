@@ -10,10 +10,14 @@ use synod_base::{DecodeError, Decoder, Encoder};
 use thiserror::Error;
 
 /// Declares structs. A field may name the versions that have it, and a default: `id: i32, [5..] = -1;`.
+///
+/// A field named `_` exists only on the wire, because released structs cannot grow. It is skipped when read,
+/// and its function gives the value to write: `_: bool, [..=0] = |config| config.source == 5;`.
 macro_rules! messages {
     ($($(#[$doc:meta])* $name:ident {
         $($(#[$field_doc:meta])*
-        $field:ident: $type:ty $(, [$versions:expr])? $(= $default:expr)?;)*
+        $field:ident: $type:ty $(, [$versions:expr])? $(= $default:expr)?;
+        $(_: $extra:ty, [$extra_versions:expr] = $extra_value:expr;)*)*
     })*) => {$(
         $(#[$doc])*
         #[derive(Clone, PartialEq, Debug)]
@@ -32,7 +36,10 @@ macro_rules! messages {
                 let mut message = Self::default();
                 $(if input.has(or_else!($($versions)?, ..)) {
                     message.$field = $crate::Field::read(input)?;
-                })*
+                }
+                $(if input.is_version_in($extra_versions) {
+                    <$extra as $crate::Field>::read(input)?;
+                })*)*
                 input.skip_tagged_fields()?;
                 Ok(message)
             }
@@ -40,7 +47,11 @@ macro_rules! messages {
             fn write(&self, out: &mut $crate::Writer) {
                 $(if out.has(or_else!($($versions)?, ..)) {
                     self.$field.write(out);
-                })*
+                }
+                $(if out.is_version_in($extra_versions) {
+                    let value: fn(&Self) -> $extra = $extra_value;
+                    value(self).write(out);
+                })*)*
                 out.end_struct();
             }
         }
@@ -90,6 +101,7 @@ pub struct Reader {
     pub(crate) input: Bytes,
     version: i16,
     pub(crate) is_flexible: bool,
+    pub(crate) has_topic_ids: bool,
     elements_left: usize,
     /// The input ends inside the last byte field, which is then read as empty.
     pub(crate) is_cut_short: bool,
@@ -99,11 +111,22 @@ impl Reader {
     /// Reads this version.
     #[must_use]
     pub fn new(input: Bytes, version: i16, is_flexible: bool) -> Self {
-        Reader { input, version, is_flexible, elements_left: MAX_ELEMENTS, is_cut_short: false }
+        Reader {
+            input,
+            version,
+            is_flexible,
+            has_topic_ids: false,
+            elements_left: MAX_ELEMENTS,
+            is_cut_short: false,
+        }
     }
 
     pub(crate) fn has(&self, versions: impl RangeBounds<i16>) -> bool {
         self.version == ALL_FIELDS || versions.contains(&self.version)
+    }
+
+    pub(crate) fn is_version_in(&self, versions: impl RangeBounds<i16>) -> bool {
+        self.version != ALL_FIELDS && versions.contains(&self.version)
     }
 
     pub(crate) fn skip_tagged_fields(&mut self) -> Result<(), MalformedMessage> {
@@ -166,13 +189,15 @@ pub struct Writer {
     buffer: Encoder,
     version: i16,
     pub(crate) is_flexible: bool,
+    pub(crate) has_topic_ids: bool,
 }
 
 impl Writer {
     /// Writes this version.
     #[must_use]
     pub fn new(version: i16, is_flexible: bool) -> Self {
-        Writer { chunks: Vec::new(), buffer: Encoder::with_capacity(128), version, is_flexible }
+        let buffer = Encoder::with_capacity(128);
+        Writer { chunks: Vec::new(), buffer, version, is_flexible, has_topic_ids: false }
     }
 
     /// The parts of the encoding, in order.
@@ -190,6 +215,10 @@ impl Writer {
 
     pub(crate) fn has(&self, versions: impl RangeBounds<i16>) -> bool {
         self.version == ALL_FIELDS || versions.contains(&self.version)
+    }
+
+    pub(crate) fn is_version_in(&self, versions: impl RangeBounds<i16>) -> bool {
+        self.version != ALL_FIELDS && versions.contains(&self.version)
     }
 
     pub(crate) fn end_struct(&mut self) {

@@ -29,15 +29,14 @@ impl RequestHeader {
 
     /// Decodes the rest that [`RequestHeader::decode`] returned.
     pub fn decode_body<R: Request>(&self, rest: Bytes) -> Result<R, MalformedMessage> {
-        let mut input = Reader::new(rest, self.version, R::API.is_flexible(self.version));
+        let mut input = R::API.reader(rest, self.version);
         input.skip_tagged_fields()?;
         R::read(&mut input)
     }
 
     /// Decodes a produce request of which only the start was kept. It fails unless all partitions are there.
     pub fn decode_produce_start(&self, rest: Bytes) -> Result<ProduceRequest, MalformedMessage> {
-        let mut input =
-            Reader::new(rest, self.version, ProduceRequest::API.is_flexible(self.version));
+        let mut input = ProduceRequest::API.reader(rest, self.version);
         input.is_cut_short = true;
         input.skip_tagged_fields()?;
         Field::read(&mut input)
@@ -46,6 +45,7 @@ impl RequestHeader {
     /// The parts of the response to this request.
     pub fn encode_response<R: Request>(&self, response: &R::Response) -> Vec<Bytes> {
         let mut out = Writer::new(self.version, R::API.is_flexible(self.version));
+        out.has_topic_ids = R::API.has_topic_ids(self.version);
         self.correlation_id.write(&mut out);
         if has_tagged_response_header(R::API) {
             out.end_struct();
@@ -63,6 +63,7 @@ pub fn encode_request<R: Request>(request: &R, version: i16, correlation_id: i32
     correlation_id.write(&mut out);
     "synod".to_owned().write(&mut out);
     out.is_flexible = R::API.is_flexible(version);
+    out.has_topic_ids = R::API.has_topic_ids(version);
     out.end_struct();
     request.write(&mut out);
     out.into_bytes()
@@ -73,7 +74,7 @@ pub fn decode_response<R: Request>(
     response: Bytes,
     version: i16,
 ) -> Result<R::Response, MalformedMessage> {
-    let mut input = Reader::new(response, version, R::API.is_flexible(version));
+    let mut input = R::API.reader(response, version);
     let _correlation_id = i32::read(&mut input)?;
     if has_tagged_response_header(R::API) {
         input.skip_tagged_fields()?;

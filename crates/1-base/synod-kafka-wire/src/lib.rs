@@ -11,10 +11,12 @@ pub mod batch;
 mod compression;
 mod error_code;
 mod frame;
+pub mod message_set;
 pub mod messages;
 mod record;
 #[cfg(test)]
 mod tests;
+pub mod topic_id;
 
 pub use api::{APIS, Api, Latest, Request};
 pub use codec::{Field, MalformedMessage, Reader, Writer};

@@ -71,6 +71,32 @@ fn a_request_decodes_in_every_version_and_no_prefix_of_it_does() {
 }
 
 #[test]
+fn a_message_set_keeps_keys_and_values_and_any_damage_is_refused() {
+    let (mut records, batch) = (sample(), BatchEncoder::default().encode(&sample()));
+    records[0].headers.clear();
+    for has_timestamps in [true, false] {
+        let converter = || message_set::Converter { has_timestamps, room_bytes: 1 << 20 };
+        let (set, end) = converter().convert(&batch, 0, usize::MAX).unwrap();
+        assert_eq!(
+            (decode(&message_set::to_batch(&set, &mut 0).unwrap()), end),
+            (Ok(records.clone()), 3)
+        );
+        records.iter_mut().for_each(|record| record.timestamp = -1);
+
+        let (large, end) = converter().convert(&batch, 1, 100).unwrap();
+        assert!(large.len() > 200_000 && end == 2);
+        let (small, _) = converter().convert(&batch, 2, 100).unwrap();
+        // The offset is not checked, because the partition assigns it.
+        for at in 8..small.len() {
+            let mut changed = small.to_vec();
+            changed[at] ^= 1;
+            assert!(message_set::to_batch(&changed, &mut 0).is_err());
+            assert!(message_set::to_batch(&small[..at], &mut 0).is_err());
+        }
+    }
+}
+
+#[test]
 fn an_element_count_is_not_trusted() {
     let mut input = Reader::new(Bytes::from_static(b"\x7f\xff\xff\xff"), 1, false);
     assert_eq!(

@@ -116,10 +116,11 @@ impl<'a> Session<'a> {
                 self.broker.counters.api.add(1, None);
             }
             let api = APIS.iter().find(|api| api.key == key);
-            let is_known = api
-                .is_some_and(|api| (api.min_version..=api.max_served_version()).contains(&version));
+            let is_known = api.is_some_and(|api| (0..=api.max_served_version()).contains(&version));
             match key {
-                ApiVersionsRequest::KEY => Ok(ready(self.api_versions(header, is_known).await)),
+                ApiVersionsRequest::KEY => {
+                    self.api_versions(header, body, is_known).await.map(ready)
+                }
                 _ if !is_known => Err(CloseReason::Unsupported { key, version }),
                 SaslHandshakeRequest::KEY => self.sasl_handshake(&header, body).map(ready),
                 SaslAuthenticateRequest::KEY => self.authenticate(&header, body).await.map(ready),
@@ -146,6 +147,9 @@ impl<'a> Session<'a> {
                         }
                         Ok(header.encode_response::<$request>(&response))
                     })),)*
+                    AddPartitionsToTxnRequest::KEY => {
+                        Ok(Box::pin(self.add_partitions_to_txn(header, body)))
+                    }
                     MetadataRequest::KEY => Ok(Box::pin(self.metadata(header, body))),
                     DescribeTopicPartitionsRequest::KEY => {
                         Ok(Box::pin(self.describe_topic_partitions(header, body)))
@@ -156,7 +160,7 @@ impl<'a> Session<'a> {
         }
         handlers! {
             FetchRequest => fetch_within_quota(header),
-            ListOffsetsRequest => list_offsets,
+            ListOffsetsRequest => list_offsets(header),
             DeleteRecordsRequest => delete_records,
             DescribeClusterV2Request => describe_cluster,
             DescribeLogDirsRequest => describe_log_dirs,
@@ -184,7 +188,7 @@ impl<'a> Session<'a> {
             HeartbeatRequest => heartbeat,
             LeaveGroupRequest => leave_group(header),
             ConsumerGroupHeartbeatRequest => consumer_heartbeat(header),
-            DescribeGroupsRequest => describe_groups,
+            DescribeGroupsRequest => describe_groups(header),
             ConsumerGroupDescribeRequest => describe_consumer_groups,
             ListGroupsRequest => list_groups,
             DeleteGroupsRequest => delete_groups,
@@ -192,7 +196,6 @@ impl<'a> Session<'a> {
             OffsetFetchRequest => fetch_offsets(header),
             OffsetDeleteRequest => delete_offsets,
             InitProducerIdRequest => init_producer(header),
-            AddPartitionsToTxnRequest => add_partitions_to_txn(header),
             AddOffsetsToTxnRequest => add_offsets_to_txn(header),
             TxnOffsetCommitRequest => commit_txn_offsets(header),
             Latest<EndTxnRequest> => end_txn(header),

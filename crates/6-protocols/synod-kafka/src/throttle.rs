@@ -69,8 +69,12 @@ impl Session<'_> {
         mut request: FetchRequest,
         header: &RequestHeader,
     ) -> FetchResponse {
+        if header.version < 3 {
+            // These versions limit only each partition.
+            request.max_bytes = i32::MAX;
+        }
         let Some(limit) = self.limit(Direction::Fetch, &header.client_id) else {
-            return self.fetch(request).await;
+            return self.fetch_in_version(request, header.version).await;
         };
         // It may have been read ahead of the response that muted the connection.
         self.wait_while_muted().await;
@@ -80,7 +84,7 @@ impl Session<'_> {
         } else if self.wait_time(&limit) <= MAX_FETCH_BACKLOG {
             let max_bytes = i32::try_from(limit.bytes_per_second).unwrap_or(i32::MAX);
             request.max_bytes = request.max_bytes.min(max_bytes);
-            response = self.fetch(request).await;
+            response = self.fetch_in_version(request, header.version).await;
         }
         let bytes = ByTopic::flatten(&response.topics).iter().map(|own| own.1.records.len()).sum();
         FetchResponse { throttle_time_ms: self.record(limit, bytes, header), ..response }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use synod_base::{GroupId, NodeId, Revision, lock};
-use synod_kafka_wire::ErrorCode;
+use synod_kafka_wire::{ErrorCode, topic_id};
 use synod_tables::{
     Assignment, COORDINATOR_TABLE, Partition, Router, StoredConfigs, TOPIC_PREFIX, TopicCatalog,
     TopicChanges, TopicConfig, TopicLayout,
@@ -128,6 +128,12 @@ impl Topics {
 
     pub fn get(&self, name: &str) -> Result<&Arc<Topic>, ErrorCode> {
         self.by_name.get(name).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+    }
+
+    /// The name of a topic that a request gives by name or by ID.
+    pub fn resolve<'a>(&'a self, asked: &'a str) -> Result<&'a str, ErrorCode> {
+        let Some(id) = topic_id::from_name(asked) else { return Ok(asked) };
+        self.name_of(TopicId::from_uuid(id)).ok_or(ErrorCode::UNKNOWN_TOPIC_ID)
     }
 
     pub fn partition(&self, name: &str, index: i32) -> Result<(&Arc<Topic>, GroupId), ErrorCode> {

@@ -32,7 +32,7 @@ messages! {
     CreateTopicsRequest {
         topics: Vec<CreatableTopic>;
         timeout_ms: i32;
-        validate_only: bool;
+        validate_only: bool, [1..];
     }
     CreatableTopic {
         name: String;
@@ -51,14 +51,14 @@ messages! {
         value: Option<String>;
     }
     CreateTopicsResponse {
-        throttle_time_ms: i32;
+        throttle_time_ms: i32, [2..];
         topics: Vec<CreatedTopic>;
     }
     CreatedTopic {
         name: String;
         topic_id: u128, [7..];
         error: ErrorCode;
-        error_message: Option<String>;
+        error_message: Option<String>, [1..];
         partition_count: i32, [5..] = -1;
         replication_factor: i16, [5..] = -1;
         configs: Vec<CreatedConfig>, [5..];
@@ -81,7 +81,7 @@ messages! {
         topic_id: u128;
     }
     DeleteTopicsResponse {
-        throttle_time_ms: i32;
+        throttle_time_ms: i32, [1..];
         topics: Vec<DeletedTopic>;
     }
     DeletedTopic {
@@ -117,7 +117,7 @@ messages! {
 
     DescribeConfigsRequest {
         resources: Vec<DescribeConfigsResource>;
-        include_synonyms: bool;
+        include_synonyms: bool, [1..];
         include_documentation: bool, [3..];
     }
     DescribeConfigsResource {
@@ -140,9 +140,10 @@ messages! {
         name: String;
         value: String;
         is_read_only: bool;
-        source: i8;
+        _: bool, [..=0] = |config| config.source == DEFAULT_CONFIG_SOURCE;
+        source: i8, [1..];
         is_sensitive: bool;
-        synonyms: Vec<ConfigSynonym>;
+        synonyms: Vec<ConfigSynonym>, [1..];
         config_type: i8, [3..];
         documentation: Option<String>, [3..];
     }
@@ -215,6 +216,8 @@ messages! {
         topics: Vec<ByTopic<PartitionSize>>;
         total_bytes: i64, [4..] = -1;
         usable_bytes: i64, [4..] = -1;
+        // Whether it is closed to new replicas.
+        _: bool, [5..] = |_| false;
     }
     PartitionSize {
         index: i32;

@@ -9,6 +9,13 @@ messages! {
         client_software_name: String, [3..];
         client_software_version: String, [3..];
     }
+    ApiVersionsV5Request {
+        client_software_name: String, [3..];
+        client_software_version: String, [3..];
+        /// The broker that the client means to reach: both fields, or neither.
+        cluster_id: Option<String>, [5..];
+        node_id: i32, [5..] = -1;
+    }
     ApiVersionsResponse {
         error: ErrorCode;
         apis: Vec<ApiVersion>;
@@ -55,6 +62,7 @@ messages! {
         controller_id: i32, [1..];
         topics: Vec<TopicMetadata>;
         cluster_authorized_operations: i32, [8..=10] = i32::MIN;
+        _: ErrorCode, [13..] = |_| ErrorCode::NONE;
     }
     BrokerMetadata {
         node_id: i32;

@@ -111,6 +111,10 @@ messages! {
     }
     DescribedGroup {
         error: ErrorCode;
+        _: Option<String>, [6..] = |group| {
+            let is_missing = group.error == ErrorCode::GROUP_ID_NOT_FOUND;
+            is_missing.then(|| format!("Group {} not found.", group.group_id))
+        };
         group_id: String;
         state: String;
         protocol_type: String;
@@ -154,6 +158,8 @@ messages! {
     DeletedGroup {
         group_id: String;
         error: ErrorCode;
+        // The error's message.
+        _: Option<String>, [3..] = |_| None;
     }
 
     /// `None` and -1 mean that a field is unchanged.

@@ -22,7 +22,7 @@ pub use security::*;
 pub use topic_pages::*;
 pub use transactions::*;
 
-use crate::{ErrorCode, Field, MalformedMessage, Reader, Writer};
+use crate::{ErrorCode, Field, MalformedMessage, Reader, Writer, topic_id};
 
 /// A topic's name with something for each of its partitions, which is how most messages list partitions.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -66,12 +66,19 @@ impl<T> ByTopic<T> {
 
 impl<T: Field> Field for ByTopic<T> {
     fn read(input: &mut Reader) -> Result<Self, MalformedMessage> {
-        let topic = ByTopic { name: Field::read(input)?, partitions: Field::read(input)? };
+        let name = match input.has_topic_ids {
+            true => topic_id::to_name(Field::read(input)?),
+            false => Field::read(input)?,
+        };
+        let topic = ByTopic { name, partitions: Field::read(input)? };
         input.skip_tagged_fields().map(|()| topic)
     }
 
     fn write(&self, out: &mut Writer) {
-        self.name.write(out);
+        match out.has_topic_ids {
+            true => topic_id::from_name(&self.name).unwrap_or(0).write(out),
+            false => self.name.write(out),
+        }
         self.partitions.write(out);
         out.end_struct();
     }

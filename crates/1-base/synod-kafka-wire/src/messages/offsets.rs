@@ -7,16 +7,18 @@ messages! {
     OffsetCommitRequest {
         group_id: String;
         /// Or the member epoch. -1 for a client that is not a member.
-        generation: i32 = -1;
-        member_id: String;
+        generation: i32, [1..] = -1;
+        member_id: String, [1..];
         instance_id: Option<String>, [7..];
-        retention_time_ms: i64, [..=4] = -1;
+        retention_time_ms: i64, [2..=4] = -1;
         topics: Vec<ByTopic<OffsetCommitPartition>>;
     }
     OffsetCommitPartition {
         index: i32;
         offset: i64;
         leader_epoch: i32, [6..] = -1;
+        // The client's time of the commit.
+        _: i64, [1..=1] = |_| -1;
         metadata: String;
     }
     OffsetCommitResponse {

@@ -15,6 +15,8 @@ pub const MAX_TIMESTAMP: i64 = -3;
 pub const EARLIEST_LOCAL_TIMESTAMP: i64 = -4;
 /// In ListOffsets: the last offset in tiered storage.
 pub const LATEST_TIERED_TIMESTAMP: i64 = -5;
+/// In ListOffsets: the first offset that waits for its upload to tiered storage.
+pub const EARLIEST_PENDING_UPLOAD_TIMESTAMP: i64 = -6;
 
 messages! {
     ProduceRequest {
@@ -25,7 +27,7 @@ messages! {
     }
     ProducePartition {
         index: i32;
-        /// Exactly one batch.
+        /// Exactly one batch. Before version 3, it may be a message set.
         records: Bytes;
     }
     ProduceResponse {
@@ -47,12 +49,12 @@ messages! {
     }
 
     FetchRequest {
-        replica_id: i32 = -1;
+        replica_id: i32, [..=14] = -1;
         max_wait_ms: i32;
         min_bytes: i32;
-        max_bytes: i32;
+        max_bytes: i32, [3..];
         /// The isolation level.
-        read_committed: bool;
+        read_committed: bool, [4..];
         session_id: i32, [7..];
         session_epoch: i32, [7..] = -1;
         topics: Vec<ByTopic<FetchPartition>>;
@@ -68,7 +70,7 @@ messages! {
         max_bytes: i32;
     }
     FetchResponse {
-        throttle_time_ms: i32;
+        throttle_time_ms: i32, [1..];
         error: ErrorCode, [7..];
         session_id: i32, [7..];
         topics: Vec<ByTopic<FetchedPartition>>;
@@ -77,9 +79,9 @@ messages! {
         index: i32;
         error: ErrorCode;
         high_watermark: i64 = -1;
-        last_stable_offset: i64 = -1;
+        last_stable_offset: i64, [4..] = -1;
         log_start_offset: i64, [5..] = -1;
-        aborted_transactions: Vec<AbortedTransaction>;
+        aborted_transactions: Vec<AbortedTransaction>, [4..];
         preferred_read_replica: i32, [11..] = -1;
         /// Whole batches. The first may start before the requested offset.
         records: Bytes;
@@ -93,11 +95,15 @@ messages! {
         replica_id: i32 = -1;
         read_committed: bool, [2..];
         topics: Vec<ByTopic<ListOffsetsPartition>>;
+        // The timeout for tiered storage.
+        _: i32, [10..] = |_| 0;
     }
     ListOffsetsPartition {
         index: i32;
         current_leader_epoch: i32, [4..] = -1;
         timestamp: i64;
+        // The most offsets to return.
+        _: i32, [..=0] = |_| 1;
     }
     ListOffsetsResponse {
         throttle_time_ms: i32, [2..];
@@ -106,8 +112,9 @@ messages! {
     ListedOffset {
         index: i32;
         error: ErrorCode;
-        timestamp: i64 = -1;
-        offset: i64 = -1;
+        _: Vec<i64>, [..=0] = |listed| Vec::from_iter((listed.offset >= 0).then_some(listed.offset));
+        timestamp: i64, [1..] = -1;
+        offset: i64, [1..] = -1;
         leader_epoch: i32, [4..] = -1;
     }
 

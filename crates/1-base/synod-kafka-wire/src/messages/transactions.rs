@@ -23,6 +23,26 @@ messages! {
         producer_epoch: i16;
         topics: Vec<ByTopic<i32>>;
     }
+    AddPartitionsToTxnV4Request {
+        transactions: Vec<TxnPartitions>;
+    }
+    TxnPartitions {
+        transactional_id: String;
+        producer_id: i64;
+        producer_epoch: i16;
+        /// It asks whether the partitions have been added, and adds none.
+        verify_only: bool;
+        topics: Vec<ByTopic<i32>>;
+    }
+    AddPartitionsToTxnV4Response {
+        throttle_time_ms: i32;
+        error: ErrorCode;
+        transactions: Vec<TxnPartitionErrors>;
+    }
+    TxnPartitionErrors {
+        transactional_id: String;
+        topics: Vec<ByTopic<PartitionError>>;
+    }
     AddOffsetsToTxnRequest {
         transactional_id: String;
         producer_id: i64;

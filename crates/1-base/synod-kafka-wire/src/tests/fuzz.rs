@@ -11,15 +11,20 @@ const REQUEST: u8 = 0;
 /// The header of a request, and then the response.
 const RESPONSE: u8 = 1;
 const BATCH: u8 = 2;
+/// One message of a message set, from its format on.
+const MESSAGE: u8 = 3;
 
 #[test]
 fn fuzz() {
-    assert!(CODECS.iter().map(|codec| codec.api.key).eq(APIS.iter().map(|api| api.key)));
+    let mut keys = Vec::from_iter(CODECS.iter().map(|codec| codec.api.key));
+    keys.dedup();
+    assert!(keys.into_iter().eq(APIS.iter().map(|api| api.key)));
     let mut seeds = Vec::new();
     for codec in CODECS {
-        seeds.extend((codec.api.min_version..=codec.api.max_version).flat_map(codec.seeds));
+        seeds.extend((0..=codec.api.max_served_version()).flat_map(codec.seeds));
     }
     seeds.extend(batch_seeds().into_iter().cycle().take(200));
+    seeds.extend(message_seeds().into_iter().cycle().take(50));
     let target = Target {
         package: env!("CARGO_PKG_NAME"),
         seeds,
@@ -30,6 +35,7 @@ fn fuzz() {
     };
     target.run(&|input| match input {
         [BATCH, batch @ ..] => format!("{:?} {:?}", batch.get(22), check_batch(batch)),
+        [MESSAGE, message @ ..] => format!("{:?} {:?}", message.get(1), check_set(message)),
         [kind, message @ ..] => check_message(*kind, message),
         [] => String::new(),
     });
@@ -39,7 +45,11 @@ fn check_message(kind: u8, message: &[u8]) -> String {
     let Ok((header, body)) = RequestHeader::decode(Bytes::copy_from_slice(message)) else {
         return "no header".into();
     };
-    let Some(codec) = CODECS.iter().find(|codec| codec.api.key == header.api_key) else {
+    let is_for_header = |codec: &&Codec| {
+        let is_second_row = codec.api == AddPartitionsToTxnV4Request::API;
+        codec.api.key == header.api_key && (!is_second_row || header.version >= 4)
+    };
+    let Some(codec) = CODECS.iter().rfind(is_for_header) else {
         return "unknown API".into();
     };
     if header.api_key == ProduceRequest::KEY {
@@ -48,7 +58,7 @@ fn check_message(kind: u8, message: &[u8]) -> String {
         assert!(whole.is_err() || start == whole);
     }
     let size = (codec.round_trip)(kind, &header, body).map(usize::ilog2);
-    format!("{} {} {} {size:?}", kind == REQUEST, header.api_key, header.version.clamp(-1, 13))
+    format!("{} {} {} {size:?}", kind == REQUEST, header.api_key, header.version.clamp(-1, 19))
 }
 
 struct Codec {
@@ -114,13 +124,7 @@ fn check_batch(input: &[u8]) -> Result<usize, BatchError> {
     let batch = Batch::parse(&bytes)?;
     assert_eq!(Batch::parse(&batch.with_timestamp(1, true)).unwrap().verify(), Ok(()));
     let compression = batch.header.compression()?;
-    allow_heap_bytes(match compression {
-        Compression::None | Compression::Snappy => 0,
-        // The decoder reserves up to three blocks of 8 MiB.
-        Compression::Lz4 => 25 << 20,
-        Compression::Gzip => 2048 * input.len(),
-        Compression::Zstd => 2 * MAX_UNCOMPRESSED_BYTES,
-    });
+    allow_decompression(compression, input.len());
     let mut records = super::decode(&bytes)?;
     if !records.is_empty() {
         let encoded = BatchEncoder { compression, ..Default::default() }.encode(&records);
@@ -128,6 +132,42 @@ fn check_batch(input: &[u8]) -> Result<usize, BatchError> {
         assert_eq!(super::decode(&encoded).unwrap(), records);
     }
     Ok(records.len())
+}
+
+fn allow_decompression(compression: Compression, input_bytes: usize) {
+    allow_heap_bytes(match compression {
+        Compression::None | Compression::Snappy => 0,
+        // The decoder reserves up to three blocks of 8 MiB.
+        Compression::Lz4 => 25 << 20,
+        Compression::Gzip => 2048 * input_bytes,
+        Compression::Zstd => 2 * MAX_UNCOMPRESSED_BYTES,
+    });
+}
+
+fn message_seeds() -> [Vec<u8>; 5] {
+    let inner = as_set(b"\0\0\0\0\0\x01k\0\0\0\x01v").repeat(2);
+    Compression::ALL.map(|codec| {
+        let mut value = Vec::new();
+        codec.compress(0, &inner, &mut value).unwrap();
+        let (no_time_or_key, length) = ([0xff; 12], (value.len() as u32).to_be_bytes());
+        [&[MESSAGE, 1, codec as u8][..], &no_time_or_key, &length, &value].concat()
+    })
+}
+
+/// Adds the offset, the length and the checksum.
+fn as_set(message: &[u8]) -> Vec<u8> {
+    let (mut crc, length) = (flate2::Crc::new(), message.len() as u32 + 4);
+    crc.update(message);
+    [&[0; 8][..], &length.to_be_bytes(), &crc.sum().to_be_bytes(), message].concat()
+}
+
+/// Returns the number of records.
+fn check_set(message: &[u8]) -> Result<usize, BatchError> {
+    let codec =
+        message.get(1).and_then(|attributes| Compression::ALL.get(*attributes as usize & 7));
+    allow_decompression(codec.copied().unwrap_or_default(), message.len());
+    let batch = message_set::to_batch(&as_set(message), &mut 0)?;
+    Ok(super::decode(&batch).unwrap().len())
 }
 
 const CODECS: &[Codec] = &[
@@ -151,6 +191,7 @@ const CODECS: &[Codec] = &[
     codec::<DeleteRecordsRequest>(),
     codec::<InitProducerIdRequest>(),
     codec::<AddPartitionsToTxnRequest>(),
+    codec::<AddPartitionsToTxnV4Request>(),
     codec::<AddOffsetsToTxnRequest>(),
     codec::<Latest<EndTxnRequest>>(),
     codec::<WriteTxnMarkersRequest>(),

@@ -1,6 +1,7 @@
 //! Fetch: reads the local files of the partitions that this node leads, and waits for their next records.
 //! Partitions that it forwards are polled. There are no fetch sessions.
 
+mod message_sets;
 mod read_ahead;
 
 use std::sync::Arc;
@@ -113,9 +114,12 @@ impl Session<'_> {
 
     async fn sources(&self, request: &FetchRequest) -> Arc<[Source]> {
         let (asked, options) = (ByTopic::flatten(&request.topics), &self.broker.options);
-        request.topics.iter().for_each(|topic| self.use_name(&topic.name));
         let names = asked.iter().map(|(name, own)| (*name, own.index)).collect();
         let routes = self.route(names, Access::Read, true).await;
+        // Routing has refreshed the catalog if it lacked a topic's ID.
+        let topics = self.broker.topics.cached();
+        let names = request.topics.iter().flat_map(|topic| topics.resolve(&topic.name));
+        names.for_each(|name| self.use_name(name));
         let sources = asked.iter().zip(routes).map(|((_, asked), route)| {
             let route = route
                 .and_then(|route| check_leader_epoch(asked.current_leader_epoch).map(|()| route));

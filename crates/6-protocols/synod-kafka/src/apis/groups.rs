@@ -187,13 +187,18 @@ impl Session<'_> {
         Ok(all.map(|topic| (topic.id, topic.partitions.len() as i32)).collect())
     }
 
-    pub async fn describe_groups(&self, request: DescribeGroupsRequest) -> DescribeGroupsResponse {
+    pub async fn describe_groups(
+        &self,
+        request: DescribeGroupsRequest,
+        header: &RequestHeader,
+    ) -> DescribeGroupsResponse {
         let groups = for_all(&distinct(request.group_ids), |id| {
             Box::pin(async move {
                 let described = match self.call_group(id, GroupCall::DescribeClassic).await {
                     Ok(described) => described,
-                    Err(ErrorCode::GROUP_ID_NOT_FOUND) => {
-                        DescribedGroup { state: "Dead".into(), ..Default::default() }
+                    Err(code @ ErrorCode::GROUP_ID_NOT_FOUND) => {
+                        let error = ErrorCode::of(&code.unless(header.version < 6));
+                        DescribedGroup { error, state: "Dead".into(), ..Default::default() }
                     }
                     Err(error) => DescribedGroup { error, ..Default::default() },
                 };

@@ -1,7 +1,7 @@
 //! ListOffsets and DeleteRecords. Both go to the partitions' leaders from any broker.
 
-use synod_kafka_wire::ErrorCode;
 use synod_kafka_wire::messages::*;
+use synod_kafka_wire::{ErrorCode, RequestHeader};
 use synod_topic_log::{Command, Query};
 
 use super::respond;
@@ -11,7 +11,11 @@ use crate::host::Access;
 use crate::session::Session;
 
 impl Session<'_> {
-    pub async fn list_offsets(&self, request: ListOffsetsRequest) -> ListOffsetsResponse {
+    pub async fn list_offsets(
+        &self,
+        request: ListOffsetsRequest,
+        header: &RequestHeader,
+    ) -> ListOffsetsResponse {
         let (topics, read_committed) = (&self.broker.topics.latest().await, request.read_committed);
         let results = for_all(&ByTopic::flatten(&request.topics), |&(name, asked)| {
             Box::pin(async move {
@@ -22,11 +26,22 @@ impl Session<'_> {
                 // There is no tiered storage, so every record is local.
                 let timestamp = match asked.timestamp {
                     EARLIEST_LOCAL_TIMESTAMP => EARLIEST_TIMESTAMP,
-                    LATEST_TIERED_TIMESTAMP => return Ok((-1, -1)),
+                    LATEST_TIERED_TIMESTAMP | EARLIEST_PENDING_UPLOAD_TIMESTAMP => {
+                        return Ok((-1, -1));
+                    }
                     timestamp => timestamp,
                 };
-                let query = Query::ListOffset { timestamp, read_committed };
-                self.broker.query(topic, group, query).await
+                let find = |timestamp| {
+                    self.broker.query(topic, group, Query::ListOffset { timestamp, read_committed })
+                };
+                // Version 0 returns the end for a time after the last record. A record that arrives between
+                // the two queries must not be skipped, so the end is read first.
+                let end: Option<(i64, i64)> = match header.version == 0 && timestamp >= 0 {
+                    true => Some(find(LATEST_TIMESTAMP).await?),
+                    false => None,
+                };
+                let found = find(timestamp).await?;
+                Ok(end.filter(|_| found.0 < 0).unwrap_or(found))
             })
         })
         .await;

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use synod_kafka_wire::batch::Producer;
 use synod_kafka_wire::messages::*;
-use synod_kafka_wire::{ErrorCode, RequestHeader};
+use synod_kafka_wire::{ErrorCode, Request, RequestHeader, topic_id};
 use synod_tables::MAX_PARTITIONS;
 use synod_topic_coordinator::{Call, Committer, GroupCall, Offset, Offsets, PartitionId, TxnCall};
 
@@ -93,8 +93,10 @@ impl Session<'_> {
         index: i32,
         access: Access,
     ) -> Result<PartitionId, ErrorCode> {
+        let topics = latest.ok_or(NO_COORDINATOR)?;
+        let name = topics.resolve(name)?;
         self.check_topic(name, access)?;
-        latest.ok_or(NO_COORDINATOR)?.partition_id(name, index)
+        topics.partition_id(name, index)
     }
 
     pub async fn fetch_offsets(
@@ -111,11 +113,12 @@ impl Session<'_> {
         let latest = &self.broker.topics.latest().await;
         let mut groups = for_all(&groups, |group| {
             Box::pin(async move {
-                let result = self.offsets_of(group, latest.as_deref(), require_stable).await;
+                let result =
+                    self.offsets_of(group, latest.as_deref(), require_stable, header.version).await;
                 let error = ErrorCode::of(&result);
-                // Version 1 has errors only for partitions.
+                // Versions 0 and 1 have errors only for partitions.
                 let asked =
-                    group.topics.as_deref().filter(|_| header.version == 1).unwrap_or_default();
+                    group.topics.as_deref().filter(|_| header.version <= 1).unwrap_or_default();
                 let failed = ByTopic::map(asked, |_, &index| FetchedOffset {
                     index,
                     error,
@@ -138,6 +141,7 @@ impl Session<'_> {
         OffsetFetchGroup { group_id, topics: asked, member_id, member_epoch }: &OffsetFetchGroup,
         latest: Option<&Topics>,
         require_stable: bool,
+        version: i16,
     ) -> Result<Vec<ByTopic<FetchedOffset>>, ErrorCode> {
         self.check_group(group_id, Access::Describe)?;
         let member_id = member_id.as_deref().unwrap_or_default();
@@ -147,19 +151,27 @@ impl Session<'_> {
         let topics = latest.ok_or(NO_COORDINATOR)?;
         let count = asked.as_deref().map_or(0, |asked| ByTopic::flatten(asked).len());
         ErrorCode::INVALID_REQUEST.unless(count <= MAX_PARTITIONS)?;
+        let id_of = |name: &str, index| topics.partition_id(topics.resolve(name).ok()?, index).ok();
         let only = asked.as_deref().map(|asked| {
             let asked = ByTopic::flatten(asked).into_iter();
-            asked.filter_map(|(name, index)| topics.partition_id(name, *index).ok()).collect()
+            asked.filter_map(|(name, index)| id_of(name, *index)).collect()
         });
         let call = Call::FetchOffsets { group: group_id.clone(), only };
         let (offsets, mut unstable): (Offsets, BTreeSet<PartitionId>) =
             or_empty(self.broker.coordinate(call).await)?;
         unstable.retain(|_| require_stable);
-        let all = || self.by_name(topics, &offsets.keys().chain(&unstable).copied().collect());
+        let all = || {
+            let mut all = self.by_name(topics, &offsets.keys().chain(&unstable).copied().collect());
+            for own in all.iter_mut().filter(|_| OffsetFetchRequest::API.has_topic_ids(version)) {
+                own.name = topic_id::to_name(topics.by_name[&*own.name].id.to_uuid());
+            }
+            all
+        };
         Ok(ByTopic::map(&asked.clone().unwrap_or_else(all), |name, &index| {
-            let id = topics.partition_id(name, index).ok();
+            let id = id_of(name, index);
             let is_stable = id.is_none_or(|id| !unstable.contains(&id));
-            let checked = self.check_topic(name, Access::Describe);
+            let checked =
+                topics.resolve(name).and_then(|name| self.check_topic(name, Access::Describe));
             let error =
                 ErrorCode::of(&checked.and(ErrorCode::UNSTABLE_OFFSET_COMMIT.unless(is_stable)));
             match id.and_then(|id| offsets.get(&id)).filter(|_| error == ErrorCode::NONE).cloned() {

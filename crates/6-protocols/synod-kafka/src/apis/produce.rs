@@ -7,8 +7,11 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use synod_base::{Encoder, FormatVersion, Wire};
 use synod_kafka_wire::batch::{Batch, BatchError, BatchHeader, MAX_BATCH_BYTES, Producer};
+use synod_kafka_wire::message_set::{self, is_message_set};
 use synod_kafka_wire::messages::*;
-use synod_kafka_wire::{Compression, ErrorCode, KafkaError, MAX_UNCOMPRESSED_BYTES, RequestHeader};
+use synod_kafka_wire::{
+    Compression, ErrorCode, KafkaError, MAX_UNCOMPRESSED_BYTES, RequestHeader, topic_id,
+};
 use synod_request::groups::CallError;
 use synod_tables::{MAX_PARTITIONS, final_name};
 use synod_topic_coordinator::PartitionId;
@@ -44,7 +47,7 @@ impl Session<'_> {
         self.note_first_batches(&request);
         let has_v2 = self.broker.router.has_format(FormatVersion::V4).await;
         let (now_ms, validated) = match self.broker.now_ms().await {
-            Ok(now_ms) => (now_ms, self.validate_request(&request, now_ms).await),
+            Ok(now_ms) => (now_ms, self.validate_request(&request, header.version, now_ms).await),
             Err(code) => (0, Err(code)),
         };
         let mut batches = match validated {
@@ -138,7 +141,7 @@ impl Session<'_> {
         let awaited = &mut self.state().awaiting_first_batch;
         for (name, ProducePartition { index, records }) in ByTopic::flatten(&request.topics) {
             if let Ok(BatchHeader { producer, base_sequence: 0, .. }) = BatchHeader::parse(records)
-                && check_name(final_name(name)).is_ok()
+                && (check_name(final_name(name)).is_ok() || topic_id::from_name(name).is_some())
                 && awaited.len() < MAX_PARTITIONS
             {
                 awaited.insert((producer.id, *index, name.into()));
@@ -149,6 +152,7 @@ impl Session<'_> {
     async fn validate_request(
         &self,
         request: &ProduceRequest,
+        version: i16,
         now_ms: i64,
     ) -> Result<Vec<Result<ValidBatch, KafkaError>>, ErrorCode> {
         ErrorCode::INVALID_REQUIRED_ACKS.unless((-1..=1).contains(&request.acks))?;
@@ -171,7 +175,11 @@ impl Session<'_> {
                 let route = route?;
                 // The client sends the remaining batches again.
                 ErrorCode::REQUEST_TIMED_OUT.unless(read_bytes < MAX_READ_BYTES)?;
-                let bytes = validate(own.records, &route.topic.policy, now_ms, &mut read_bytes)?;
+                let bytes = match version < 3 && is_message_set(&own.records) {
+                    true => message_set::to_batch(&own.records, &mut read_bytes)?,
+                    false => own.records,
+                };
+                let bytes = validate(bytes, &route.topic.policy, now_ms, &mut read_bytes)?;
                 let header = BatchHeader::parse(&bytes)?;
                 ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED
                     .unless(may_transact || !header.is_transactional())?;
@@ -243,7 +251,10 @@ impl Session<'_> {
     ) -> impl Future<Output = Result<Bytes, CallError>> + use<> {
         let policy = &valid.route.topic.policy;
         let (segment_bytes, segment_ms) = (policy.segment_bytes, policy.roll_ms(valid.route.group));
-        let follows_first_batch = self.state().awaiting_first_batch.contains(&valid.key());
+        let follows_first_batch = {
+            let awaited = &self.state().awaiting_first_batch;
+            !awaited.is_empty() && valid.keys().any(|key| awaited.contains(&key))
+        };
         let batch = std::mem::take(&mut valid.bytes);
         let mut command = Encoder::with_capacity(batch.len() + size_of::<Append>());
         let append = Append { now_ms, segment_bytes, segment_ms, follows_first_batch, batch };
@@ -264,7 +275,9 @@ impl Session<'_> {
         let answer = answer.inspect_err(|_| broker.placement.invalidate(batch.route.group));
         let base_offset = decode(answer.map_err(to_kafka_error)?)
             .inspect_err(|code| broker.topics.on_partition_error(*code))?;
-        self.state().awaiting_first_batch.remove(&batch.key());
+        if !self.state().awaiting_first_batch.is_empty() {
+            batch.keys().for_each(|key| _ = self.state().awaiting_first_batch.remove(&key));
+        }
         broker.counters.produced_records.fetch_add(header.record_count as u64, Relaxed);
         broker.counters.produced_bytes.fetch_add(header.size_bytes as u64, Relaxed);
         let log = broker.options.readers.get::<LogReader>(batch.route.group);
@@ -282,8 +295,11 @@ impl Session<'_> {
 }
 
 impl ValidBatch {
-    fn key(&self) -> (i64, i32, String) {
-        (self.header.producer.id, self.index, self.route.topic.name.clone())
+    /// An earlier request may have given the topic by its name or by its ID.
+    fn keys(&self) -> impl Iterator<Item = (i64, i32, String)> {
+        let topic = &self.route.topic;
+        let names = [topic.name.clone(), topic_id::to_name(topic.id.to_uuid())];
+        names.into_iter().map(|name| (self.header.producer.id, self.index, name))
     }
 }
 

@@ -45,6 +45,7 @@ impl Session<'_> {
         let (broker, me) = (self.broker, self.broker.options.node);
         let route_all = |topics: &Topics, placement: &Placement, addresses: &Option<Addresses>| {
             Vec::from_iter(partitions.iter().map(|&(name, index)| {
+                let name = topics.resolve(name)?;
                 self.check_topic(name, access)?;
                 let (topic, group) = topics.partition(name, index)?;
                 let leader = placement.leader(group).ok_or(NOT_LEADER)?;
@@ -56,7 +57,9 @@ impl Session<'_> {
             }))
         };
         let groups_in = |topics: &Topics| {
-            let found = partitions.iter().flat_map(|&(name, index)| topics.partition(name, index));
+            let found = partitions
+                .iter()
+                .flat_map(|&(name, index)| topics.partition(topics.resolve(name)?, index));
             let mut groups = BTreeSet::new();
             groups.extend(found.map(|(_, group)| group));
             groups
@@ -86,7 +89,11 @@ impl Session<'_> {
         let placement = broker.placement.latest(&groups_in(&topics)).await;
         let routes = route_all(&topics, &placement, &addresses);
         let confirmed = |code| match code {
-            ErrorCode::UNKNOWN_TOPIC_OR_PARTITION if latest.is_none() => NOT_LEADER,
+            ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::UNKNOWN_TOPIC_ID
+                if latest.is_none() =>
+            {
+                NOT_LEADER
+            }
             code => code,
         };
         routes.into_iter().map(|route| route.map_err(confirmed)).collect()

@@ -8,17 +8,20 @@
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
 use synod_base::{GroupId, Wire};
 use synod_kafka_wire::batch::Producer;
 use synod_kafka_wire::messages::*;
 use synod_kafka_wire::{ErrorCode, KafkaError, Latest, RequestHeader};
-use synod_topic_coordinator::{Call, Markers, PartitionId, TxnCall, TxnReply};
+use synod_topic_coordinator::{
+    Call, Markers, PartitionId, Transaction, TxnCall, TxnReply, TxnState,
+};
 use synod_topic_log::Command;
 
 use super::respond;
 use crate::broker::{Broker, NO_COORDINATOR, for_all};
 use crate::host::Access;
-use crate::session::Session;
+use crate::session::{CloseReason, Session};
 
 impl Broker {
     /// Makes the call, and writes the markers that it needs.
@@ -162,28 +165,84 @@ impl Session<'_> {
         InitProducerIdResponse { error, producer_id, producer_epoch, ..Default::default() }
     }
 
+    /// Kafka reserves version 4 and later for brokers, but some clients send them. They need the same rights
+    /// as the older versions.
     pub async fn add_partitions_to_txn(
         &self,
-        request: AddPartitionsToTxnRequest,
-        header: &RequestHeader,
-    ) -> PartitionErrorsResponse {
+        header: RequestHeader,
+        body: Bytes,
+    ) -> Result<Vec<Bytes>, CloseReason> {
+        if header.version < 4 {
+            let AddPartitionsToTxnRequest { transactional_id, producer_id, producer_epoch, topics } =
+                header.decode_body(body)?;
+            let asked = TxnPartitions {
+                transactional_id,
+                producer_id,
+                producer_epoch,
+                verify_only: false,
+                topics,
+            };
+            let topics = self.add_partitions(&asked, header.version).await;
+            let response = PartitionErrorsResponse { topics, ..Default::default() };
+            return Ok(header.encode_response::<AddPartitionsToTxnRequest>(&response));
+        }
+        let request: AddPartitionsToTxnV4Request = header.decode_body(body)?;
+        let mut response = AddPartitionsToTxnV4Response::default();
+        for asked in request.transactions {
+            let topics = self.add_partitions(&asked, header.version).await;
+            response
+                .transactions
+                .push(TxnPartitionErrors { transactional_id: asked.transactional_id, topics });
+        }
+        Ok(header.encode_response::<AddPartitionsToTxnV4Request>(&response))
+    }
+
+    async fn add_partitions(
+        &self,
+        asked: &TxnPartitions,
+        version: i16,
+    ) -> Vec<ByTopic<PartitionError>> {
         let latest = self.broker.topics.latest().await;
         let ids =
-            Vec::from_iter(ByTopic::flatten(&request.topics).into_iter().map(|(name, index)| {
+            Vec::from_iter(ByTopic::flatten(&asked.topics).into_iter().map(|(name, index)| {
                 self.partition_id(latest.as_deref(), name, *index, Access::Write)
             }));
         let add = async {
             let all: Result<BTreeSet<_>, _> = ids.iter().copied().collect();
             let all = all.or(Err(ErrorCode::OPERATION_NOT_ATTEMPTED))?;
-            let producer = Producer { id: request.producer_id, epoch: request.producer_epoch };
-            self.add_to_txn(&request.transactional_id, producer, &all).await
+            let producer = Producer { id: asked.producer_id, epoch: asked.producer_epoch };
+            match asked.verify_only {
+                true => self.open_partitions(&asked.transactional_id, producer).await,
+                false => {
+                    self.add_to_txn(&asked.transactional_id, producer, &all).await.map(|()| all)
+                }
+            }
         };
-        let result = add.await;
-        let topics = respond(&request.topics, ids, |&index, id| PartitionError {
+        let added = add.await;
+        let missing = if version < 5 {
+            ErrorCode::INVALID_TXN_STATE
+        } else {
+            ErrorCode::TRANSACTION_ABORTABLE
+        };
+        let check = |id| missing.unless(added.as_ref().map_err(|code| *code)?.contains(&id));
+        respond(&asked.topics, ids, |&index, id| PartitionError {
             index,
-            error: code_for(header.version >= 2, &id.and(result)),
-        });
-        PartitionErrorsResponse { topics, ..Default::default() }
+            error: code_for(version >= 2, &id.and_then(check)),
+        })
+    }
+
+    /// The partitions of the producer's open transaction.
+    async fn open_partitions(
+        &self,
+        id: &str,
+        producer: Producer,
+    ) -> Result<BTreeSet<PartitionId>, ErrorCode> {
+        self.call_txn(id, producer, TxnCall::Current).await?;
+        let mut found: Vec<Transaction> =
+            self.broker.coordinate(Call::ListTxns(Some(id.into()))).await?;
+        let open =
+            found.pop().filter(|txn| txn.producer == producer && txn.state == TxnState::Ongoing);
+        Ok(open.map(|txn| txn.partitions).unwrap_or_default())
     }
 
     pub async fn add_offsets_to_txn(

@@ -3,26 +3,47 @@
 use bytes::Bytes;
 use synod_base::FormatVersion;
 use synod_kafka_wire::messages::*;
-use synod_kafka_wire::{APIS, ErrorCode, Latest, RequestHeader};
+use synod_kafka_wire::{APIS, ErrorCode, RequestHeader};
 
-use crate::session::Session;
+use crate::session::{CloseReason, Session};
+use crate::topics::broker_id;
 
 impl Session<'_> {
     /// A newer request is answered in version 0, and the client asks again.
-    pub async fn api_versions(&self, mut header: RequestHeader, is_known: bool) -> Vec<Bytes> {
+    pub async fn api_versions(
+        &self,
+        mut header: RequestHeader,
+        body: Bytes,
+        is_known: bool,
+    ) -> Result<Vec<Bytes>, CloseReason> {
         let has_features = is_known && header.version >= 3;
         let mut response =
             features(has_features && self.broker.router.has_format(FormatVersion::V4).await);
         response.versions.apis.extend(APIS.iter().map(|api| ApiVersion {
             key: api.key,
-            min_version: api.min_version,
+            min_version: 0,
             max_version: api.max_served_version(),
         }));
         if !is_known {
             (header.version, response.versions.error) = (0, ErrorCode::UNSUPPORTED_VERSION);
             response.versions.apis.retain(|api| api.key == header.api_key);
+        } else if header.version >= 5 {
+            response.versions.error =
+                ErrorCode::of(&self.check_identity(header.decode_body(body)?));
         }
-        header.encode_response::<Latest<ApiVersionsRequest>>(&response)
+        Ok(header.encode_response::<ApiVersionsV5Request>(&response))
+    }
+
+    /// A client that finds another broker at an address returns to its bootstrap servers (KIP-1242).
+    fn check_identity(&self, request: ApiVersionsV5Request) -> Result<(), ErrorCode> {
+        ErrorCode::INVALID_REQUEST
+            .unless(request.cluster_id.is_none() == (request.node_id == -1))?;
+        let Some(cluster_id) = request.cluster_id else { return Ok(()) };
+        let topics = self.broker.topics.cached();
+        // The cluster's ID is unknown until the catalog has been read.
+        let is_same_cluster = topics.revision.is_none() || topics.cluster_id == cluster_id;
+        let is_same_node = request.node_id == broker_id(self.broker.options.node);
+        ErrorCode::REBOOTSTRAP_REQUIRED.unless(is_same_cluster && is_same_node)
     }
 }
 

@@ -93,9 +93,9 @@ public class GroupTools {
             System.setErr(ERR);
         }
         OUT.println("$ " + arguments);
-        // DescribeGroups 6 reports it with an error, and version 5 with the state Dead.
+        // The stack trace of the error varies.
         if (arguments.startsWith("--describe --group missing")) {
-            OUT.println("not found: " + output.toString().matches("(?s).*(GroupIdNotFound|does not exist).*"));
+            OUT.println("not found: " + output.toString().matches("(?s).*GroupIdNotFound.*"));
             return;
         }
         var hasEpochs = arguments.matches(".*(members|state) --verbose");

@@ -9,6 +9,7 @@
 
 mod access;
 mod security;
+mod versions;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

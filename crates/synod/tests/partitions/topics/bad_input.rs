@@ -68,7 +68,7 @@ fn random_requests_of_every_api_leave_the_node_serving() {
     // A fetch may wait.
     for api in APIS.iter().filter(|api| api.key != FetchRequest::KEY) {
         for _ in 0..40 {
-            let version = rng.i16(api.min_version..=api.max_served_version() + 1);
+            let version = rng.i16(0..=api.max_served_version() + 1);
             let header = [api.key, version, 0, 1, 0].map(i16::to_be_bytes).concat();
             let body =
                 (0..200).map(|_| rng.choice([0, 0, 0, 0, 0, 1, 2, 2, b'x', 0x7f, 0xff]).unwrap());

@@ -10,6 +10,7 @@ mod read_ahead;
 mod replicas;
 mod restrictions;
 mod transactions;
+mod versions;
 
 use std::io::Write;
 use std::net::TcpStream;
