@@ -36,6 +36,7 @@ pub(crate) struct ClientState {
     pub library_name: String,
     pub library_version: String,
     pub user: String,
+    pub listener: usize,
     pub db: u32,
     pub last: Option<(&'static str, Instant)>,
     pub topics: usize,

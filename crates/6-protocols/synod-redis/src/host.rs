@@ -36,6 +36,11 @@ pub trait Host: Send + Sync {
     /// keyspace exists.
     fn addresses(&self) -> BoxFuture<'_, Vec<Address>>;
 
+    /// Tells this node's listeners apart, whose clients may get different addresses.
+    fn listener(&self) -> usize {
+        0
+    }
+
     /// How this node presents itself.
     fn mode(&self) -> RedisMode {
         RedisMode::Auto

@@ -57,8 +57,12 @@ impl Subscriptions {
         of_kind.map(|topic| topic.name().clone()).collect()
     }
 
-    pub fn deliver_locally(&self, message: Message) {
-        locked(&self.state).deliver(&[message]);
+    /// Reaches only the subscribers of one of this node's listeners.
+    pub fn deliver_locally(&self, message: &Message, listener: usize) {
+        let state = locked(&self.state);
+        let clients = state.topics.get(&message.topic).into_iter().flat_map(BTreeMap::values);
+        let clients = clients.filter(|client| client.state().listener == listener);
+        clients.for_each(|client| client.deliver(message));
     }
 
     /// Counts only the subscribers on this node.

@@ -6,21 +6,18 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use futures_util::future::{join, join_all};
-use synod_base::address::host_and_port;
 use synod_base::{NodeId, lock};
 use synod_client::NodeHandle;
 use synod_kafka::{Address, Addresses, Broker};
 use synod_node::{Member, Request, Response};
-use synod_protocol::{Context, PeerExchange, Topic};
+use synod_protocol::{Context, Endpoint, HostPort, NodeAddresses, PeerExchange, Topic};
 use tokio::time::timeout;
 
-use crate::protocol::LISTENER;
 use crate::topic_clients::published_lines;
 
 pub(crate) struct BrokerAddresses {
     me: NodeId,
-    advertised: Option<Address>,
-    /// The first line of what it publishes. Further lines have the ID and address of a peer, or the
+    /// The first line of what it publishes. Further lines have the ID and addresses of a peer, or the
     /// topics that its clients use (`topic_clients.rs`).
     own_line: String,
     broker: Arc<Broker>,
@@ -28,30 +25,28 @@ pub(crate) struct BrokerAddresses {
     node: NodeHandle,
     peers: Arc<dyn PeerExchange>,
     /// Each with the time since which it has not responded.
-    others: Mutex<BTreeMap<NodeId, (Address, Option<Instant>)>>,
+    others: Mutex<BTreeMap<NodeId, (NodeAddresses, Option<Instant>)>>,
     asked_at: tokio::sync::Mutex<Option<Instant>>,
 }
 
 impl BrokerAddresses {
-    /// Publishes this node's address. For a wildcard, the host is that of its other ports.
-    pub fn new(context: &Context, listening: SocketAddr, broker: Arc<Broker>) -> Arc<Self> {
-        let advertised = LISTENER.advertised_url(&context.settings).and_then(|url| parse(&url));
-        let Address { host, port } = advertised.clone().unwrap_or_else(|| {
-            let urls =
-                [&[listening.to_string()][..], &context.client_urls, &context.peer_urls].concat();
-            let is_wildcard = listening.ip().is_unspecified();
-            let is_local = |ip: IpAddr| ip.is_unspecified() || (is_wildcard && ip.is_loopback());
-            let mut hosts = urls.iter().filter_map(|url| Some(parse(url)?.host));
-            let host = hosts.find(|host| !host.parse().is_ok_and(is_local));
-            Address { host: host.unwrap_or_else(|| "localhost".into()), port: listening.port() }
-        });
-        let (own_line, started_at) = (format!("{host}:{port}"), Instant::now());
+    /// Publishes this node's addresses. `None` without a socket.
+    pub fn new(
+        context: &Context,
+        sockets: &[(Endpoint, SocketAddr)],
+        broker: Arc<Broker>,
+    ) -> Option<Arc<Self>> {
+        let with_address = |(endpoint, listening): &(Endpoint, SocketAddr)| {
+            let advertised = endpoint.advertised.as_deref().and_then(HostPort::parse);
+            (endpoint.clone(), advertised.unwrap_or_else(|| default_address(context, *listening)))
+        };
+        let own = NodeAddresses::new(&Vec::from_iter(sockets.iter().map(with_address)))?;
+        let (own_line, started_at) = (own.to_string(), Instant::now());
         context.peers.publish(Topic::KafkaAddress, own_line.clone().into());
         let (me, node, peers) = (context.node_id, context.node.clone(), context.peers.clone());
         let (others, asked_at) = Default::default();
-        Arc::new(BrokerAddresses {
+        Some(Arc::new(BrokerAddresses {
             me,
-            advertised,
             own_line,
             broker,
             started_at,
@@ -59,23 +54,26 @@ impl BrokerAddresses {
             peers,
             others,
             asked_at,
-        })
+        }))
     }
 
-    /// For a client that has reached this node at `reached`.
-    pub async fn all(self: &Arc<Self>, reached: SocketAddr) -> Addresses {
+    /// For a client that has reached this endpoint at `reached`.
+    pub async fn all(self: &Arc<Self>, endpoint: &Endpoint, reached: SocketAddr) -> Addresses {
         let mut asked_at = self.asked_at.lock().await;
         if asked_at.is_none_or(|at| at.elapsed() > CACHE_TTL) {
             let wait = if asked_at.is_none() { TIMEOUT } else { REFRESH_WAIT };
             drop(timeout(wait, tokio::spawn(self.clone().ask_some(0, usize::MAX))).await);
             *asked_at = Some(Instant::now());
         }
-        let own =
-            || Address { host: reached.ip().to_canonical().to_string(), port: reached.port() };
-        let mut all =
-            BTreeMap::from_iter(lock(&self.others).iter().map(|(id, own)| (*id, own.0.clone())));
-        all.insert(self.me, self.advertised.clone().unwrap_or_else(own));
-        Arc::new(all)
+        let own = endpoint.advertised.as_deref().and_then(HostPort::parse).unwrap_or_else(|| {
+            HostPort { host: reached.ip().to_canonical().to_string(), port: reached.port() }
+        });
+        let others = lock(&self.others);
+        let others = others
+            .iter()
+            .filter_map(|(id, (all, _))| Some((*id, all.for_client_of(endpoint)?.clone())));
+        let all = others.chain([(self.me, own)]);
+        Arc::new(all.map(|(id, HostPort { host, port })| (id, Address { host, port })).collect())
     }
 
     /// Runs forever, so that a peer's address is known before it dies, even if no client has asked. In a
@@ -114,8 +112,8 @@ impl BrokerAddresses {
     fn publish(&self) {
         // The lock is held to the end, so that an older value cannot replace a newer one.
         let (others, mut lines) = (lock(&self.others), vec![self.own_line.clone()]);
-        for (NodeId(id), (Address { host, port }, _)) in others.iter() {
-            lines.push(format!("{id} {host}:{port}"));
+        for (NodeId(id), (addresses, _)) in others.iter() {
+            lines.push(format!("{id} {addresses}"));
         }
         lines.extend(published_lines(&self.broker.used_names));
         self.peers.publish(Topic::KafkaAddress, lines.join("\n").into());
@@ -133,7 +131,9 @@ impl BrokerAddresses {
         }
         let old = others.remove(&member.id);
         let new = match text {
-            Some(text) => text.lines().next().and_then(parse).map(|address| (address, None)),
+            Some(text) => {
+                text.lines().next().and_then(NodeAddresses::parse).map(|address| (address, None))
+            }
             None => old.and_then(|(address, since)| {
                 let since = since.unwrap_or_else(Instant::now);
                 (since.elapsed() < DEAD_BROKER_GRACE).then_some((address, Some(since)))
@@ -143,14 +143,19 @@ impl BrokerAddresses {
     }
 }
 
-fn parse_peer(line: &str) -> Option<(NodeId, Address)> {
-    let (id, address) = line.split_once(' ')?;
-    Some((NodeId(id.parse().ok()?), parse(address)?))
+/// For a wildcard, the host is that of the node's other ports.
+fn default_address(context: &Context, listening: SocketAddr) -> HostPort {
+    let urls = [&[listening.to_string()][..], &context.client_urls, &context.peer_urls].concat();
+    let is_wildcard = listening.ip().is_unspecified();
+    let is_local = |ip: IpAddr| ip.is_unspecified() || (is_wildcard && ip.is_loopback());
+    let mut hosts = urls.iter().filter_map(|url| Some(HostPort::parse(url)?.host));
+    let host = hosts.find(|host| !host.parse().is_ok_and(is_local));
+    HostPort { host: host.unwrap_or_else(|| "localhost".into()), port: listening.port() }
 }
 
-fn parse(url: &str) -> Option<Address> {
-    let (host, port) = host_and_port(url).rsplit_once(':')?;
-    Some(Address { host: host.trim_matches(['[', ']']).into(), port: port.parse().ok()? })
+fn parse_peer(line: &str) -> Option<(NodeId, NodeAddresses)> {
+    let (id, addresses) = line.split_once(' ')?;
+    Some((NodeId(id.parse().ok()?), NodeAddresses::parse(addresses)?))
 }
 
 const POLL_INTERVAL: Duration = Duration::from_secs(5);

@@ -13,6 +13,7 @@ use synod_kafka::{
 };
 use synod_kafka_wire::{ErrorCode, KafkaError};
 use synod_node::{Identity, RequestError};
+use synod_protocol::Endpoint;
 use synod_state::auth::{AuthRefusal, AuthRevision};
 
 use crate::rights;
@@ -22,17 +23,18 @@ pub(crate) struct Client<'a> {
     server: &'a KafkaServer,
     who: Mutex<Identity>,
     /// `None` for a call over gRPC.
-    ends: Option<Ends>,
+    ends: Option<Ends<'a>>,
 }
 
 #[derive(Clone, Copy)]
-pub(crate) struct Ends {
+pub(crate) struct Ends<'a> {
+    pub endpoint: &'a Endpoint,
     pub local: SocketAddr,
     pub remote: SocketAddr,
 }
 
 impl<'a> Client<'a> {
-    pub fn new(server: &'a KafkaServer, who: Identity, ends: Option<Ends>) -> Self {
+    pub fn new(server: &'a KafkaServer, who: Identity, ends: Option<Ends<'a>>) -> Self {
         audit::set_user(&who);
         Client { server, who: Mutex::new(who), ends }
     }
@@ -69,7 +71,9 @@ impl Host for Client<'_> {
     }
 
     fn addresses(&self) -> BoxFuture<'_, Option<Addresses>> {
-        Box::pin(async { Some(self.server.addresses.as_ref()?.all(self.ends?.local).await) })
+        Box::pin(async {
+            Some(self.server.addresses.as_ref()?.all(self.ends?.endpoint, self.ends?.local).await)
+        })
     }
 
     fn client_host(&self) -> String {

@@ -15,11 +15,12 @@ use crate::server::start;
 /// The entry in a server's list of protocols.
 pub const PROTOCOL: Protocol = Protocol { listeners: &[LISTENER], settings: SETTINGS, start };
 
-/// The address to give to Kafka clients.
+/// The addresses to give to Kafka clients, separated by commas.
 pub const ADVERTISE_KAFKA: TypedSetting<String> = TypedSetting::new(
     "advertise-kafka",
-    SettingType::ADDRESS,
-    "Address to advertise to Kafka clients [default: the address that the client reached]",
+    SettingType::ADDRESS_LIST,
+    "Address to advertise to the Kafka clients of each listener, by name or position [default: the \
+     address that the client reached]",
 );
 
 /// The port for Kafka clients.
@@ -41,7 +42,8 @@ pub const LISTENER: Listener = Listener {
     ..Listener::new(
         "Kafka's protocol",
         "listen-kafka",
-        "Addresses to listen on for Kafka clients, such as 127.0.0.1:9092 [default: disabled]",
+        "Addresses to listen on for Kafka clients, such as 127.0.0.1:9092 or NAME://127.0.0.1:9092 \
+         [default: disabled]",
     )
 };
 

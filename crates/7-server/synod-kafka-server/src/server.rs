@@ -15,7 +15,9 @@ use synod_net::listen::Bound;
 use synod_net::threads::Dispatcher;
 use synod_net::tls::{Acceptor, Stream};
 use synod_node::Identity;
-use synod_protocol::{Context, PeerExchange, Service, Sockets, TcpPort};
+use synod_protocol::{
+    Context, Endpoint, EndpointSecurity, PeerExchange, Service, Sockets, TcpPort,
+};
 use synod_state::auth::AuthRevision;
 use synod_topics::CALL_PATH;
 use tokio::net::TcpStream;
@@ -44,15 +46,23 @@ pub(crate) struct KafkaServer {
     pub tables: synod_tables::Router,
 }
 
+/// What the clients of one socket have in common.
+struct Origin {
+    endpoint: Endpoint,
+    security: EndpointSecurity,
+}
+
 pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Service> {
-    let sockets = sockets.take_tcp(&LISTENER);
-    let listening = sockets.first().map(|first| first.socket.local_addr()).transpose()?;
+    let mut listening = Vec::new();
+    for (endpoint, bound) in sockets.endpoints(&LISTENER).iter().zip(sockets.tcp(&LISTENER)) {
+        listening.push((endpoint.clone(), bound.socket.local_addr()?));
+    }
     let accounts = Accounts::new(context);
     let credentials =
         CredentialTable { accounts: accounts.clone(), tables: context.tables.clone() };
     let broker: Arc<Broker> = context.extensions().get()?;
     let server = Arc::new(KafkaServer {
-        addresses: listening.map(|address| BrokerAddresses::new(context, address, broker.clone())),
+        addresses: BrokerAddresses::new(context, &listening, broker.clone()),
         broker,
         logins: Logins::new(context.passwords.clone()),
         users: context.users.clone(),
@@ -72,30 +82,37 @@ pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Serv
     let routes = Router::new().route(CALL_PATH, post(grpc::answer)).with_state(server.clone());
     let broker = server.broker.clone();
     let polling = server.addresses.clone().map(BrokerAddresses::keep_current);
-    let service = Service::new(routes).with_internal_loop(context, "topics", async move {
+    let mut service = Service::new(routes).with_internal_loop(context, "topics", async move {
         tokio::join!(broker.maintain(), OptionFuture::from(polling), credentials.keep_current());
     });
-    let listen = |socket| server.clone().listen(socket, context.port_options.dispatcher.clone());
-    Ok(sockets
-        .into_iter()
-        .map(listen)
-        .fold(service, |all, task| all.with_named_task("kafka-port", task)))
+    for (bound, (endpoint, _)) in sockets.take_tcp(&LISTENER).into_iter().zip(listening) {
+        let origin = Arc::new(Origin { security: context.security_of(&endpoint)?, endpoint });
+        let task = server.clone().listen(bound, origin, context.dispatcher());
+        service = service.with_named_task("kafka-port", task);
+    }
+    Ok(service)
 }
 
 impl KafkaServer {
-    async fn listen(self: Arc<Self>, bound: Bound, threads: Dispatcher) {
+    async fn listen(self: Arc<Self>, bound: Bound, origin: Arc<Origin>, threads: Dispatcher) {
         let serve = |socket, acceptor| {
-            let server = self.clone();
+            let (server, origin) = (self.clone(), origin.clone());
             // An error means that the client has already gone.
-            async move { drop(server.serve(socket, acceptor).await) }
+            async move { drop(server.serve(socket, acceptor, &origin).await) }
         };
         self.port.listen(bound, threads, serve).await;
     }
 
-    async fn serve(&self, socket: TcpStream, acceptor: Option<Acceptor>) -> io::Result<()> {
+    async fn serve(
+        &self,
+        socket: TcpStream,
+        acceptor: Option<Acceptor>,
+        origin: &Origin,
+    ) -> io::Result<()> {
         socket.set_nodelay(true)?;
-        let ends = Ends { local: socket.local_addr()?, remote: socket.peer_addr()? };
-        let (stream, name) = match acceptor {
+        let Origin { endpoint, security } = origin;
+        let ends = Ends { endpoint, local: socket.local_addr()?, remote: socket.peer_addr()? };
+        let (stream, name) = match security.acceptor(acceptor) {
             None => (Stream::Plain(socket), None),
             Some(acceptor) => match Box::pin(acceptor.accept(socket)).await {
                 Ok(client) => (client.stream, client.common_name),
@@ -107,6 +124,7 @@ impl KafkaServer {
                 }
             },
         };
+        let name = name.or(security.user.clone().map(CommonName));
         // No change of a password invalidates a certificate.
         let certified =
             |CommonName(name)| Identity::User { name, proved_at: AuthRevision(u64::MAX) };

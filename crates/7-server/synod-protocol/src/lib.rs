@@ -9,8 +9,11 @@ mod api_metrics;
 mod background;
 mod context;
 mod deprecated;
+mod endpoint;
+mod endpoint_security;
 mod extensions;
 mod listener;
+mod node_addresses;
 pub mod objects;
 pub mod outside;
 mod protocol;
@@ -25,8 +28,14 @@ mod typed_setting;
 pub use api_guard::{ApiGuard, json_response};
 pub use api_metrics::ApiMetrics;
 pub use context::{AlertSource, Context, MetricRegistry, PeerExchange, Topic};
+#[doc(hidden)]
+pub use endpoint::{Endpoint, PairingError};
+#[doc(hidden)]
+pub use endpoint_security::EndpointSecurity;
 pub use extensions::Extensions;
 pub use listener::{DefaultPort, Listener, Security, Transport};
+#[doc(hidden)]
+pub use node_addresses::{HostPort, NodeAddresses};
 pub use protocol::{Protocol, Service};
 pub use setting_type::SettingType;
 pub use settings::{Setting, SettingError, SettingKind, Settings};

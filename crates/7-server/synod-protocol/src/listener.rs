@@ -2,7 +2,7 @@
 
 use synod_base::address;
 
-use crate::{Setting, SettingType, Settings, TypedSetting};
+use crate::{Endpoint, PairingError, Setting, SettingType, Settings, TypedSetting};
 
 /// A port that is opened if its setting has addresses.
 #[derive(Clone, Copy, Debug)]
@@ -11,7 +11,7 @@ pub struct Listener {
     pub name: &'static str,
     /// The addresses to bind.
     pub listen: Setting,
-    /// The address to give to clients. A generated certificate is valid for it too.
+    /// The addresses to give to clients. A generated certificate is valid for them too.
     pub advertise: Option<Setting>,
     /// The protocol's own URL schemes, each with the one that it stands for: `http` or `https`.
     pub schemes: &'static [(&'static str, &'static str)],
@@ -76,23 +76,40 @@ impl Listener {
         matches!(self.security, Security::ClientTls)
     }
 
-    /// The addresses to bind, with the protocol's own schemes replaced.
+    /// The addresses to bind, without names, and with the protocol's own schemes replaced.
     pub fn listen_urls(&self, settings: &Settings) -> Vec<String> {
-        let lists = settings.value(&self.addresses()).unwrap_or_default();
-        address::urls(&lists).iter().map(|url| self.with_http_scheme(url)).collect()
+        self.urls(&self.entries(Some(&self.listen), settings))
     }
 
-    /// The advertised address, with the protocol's own scheme replaced.
+    /// The first advertised address, in the same form.
     pub fn advertised_url(&self, settings: &Settings) -> Option<String> {
-        Some(self.with_http_scheme(settings.get(self.advertise.as_ref()?)?))
+        self.advertised_urls(settings).into_iter().next()
     }
 
-    fn with_http_scheme(&self, url: &str) -> String {
-        let replaced = url.split_once("://").and_then(|(scheme, rest)| {
-            let (_, http) =
-                self.schemes.iter().find(|(own, _)| scheme.eq_ignore_ascii_case(own))?;
-            Some(format!("{http}://{rest}"))
-        });
-        replaced.unwrap_or_else(|| url.to_owned())
+    /// All advertised addresses, in the same form.
+    #[doc(hidden)]
+    pub fn advertised_urls(&self, settings: &Settings) -> Vec<String> {
+        self.urls(&self.entries(self.advertise.as_ref(), settings))
+    }
+
+    /// The addresses to bind, each with the one that it advertises.
+    #[doc(hidden)]
+    pub fn endpoints(&self, settings: &Settings) -> Result<Vec<Endpoint>, PairingError> {
+        let listen = self.entries(Some(&self.listen), settings);
+        Endpoint::pair(&listen, &self.entries(self.advertise.as_ref(), settings), self.schemes)
+    }
+
+    fn entries(&self, setting: Option<&Setting>, settings: &Settings) -> Vec<String> {
+        let list = setting.and_then(|setting| settings.get(setting));
+        address::urls(list.filter(|list| !list.is_empty()).as_slice())
+    }
+
+    /// A port that advertises nothing has no use for names, so they stay and are refused as schemes.
+    fn urls(&self, entries: &[String]) -> Vec<String> {
+        let url = |entry: &String| match Endpoint::parse(entry, self.schemes) {
+            Endpoint { name: Some(_), .. } if self.advertise.is_none() => entry.clone(),
+            endpoint => endpoint.url,
+        };
+        entries.iter().map(url).collect()
     }
 }

@@ -91,6 +91,9 @@ impl SettingType<String> {
     pub const TEXT: Self = setting_type!(String, "TEXT", str::parse);
     /// One address. It is validated with its port.
     pub const ADDRESS: Self = SettingType { kind: SettingKind::Address, ..Self::TEXT };
+    /// Several addresses in a setting that was released with one.
+    #[doc(hidden)]
+    pub const ADDRESS_LIST: Self = SettingType { kind: SettingKind::Addresses, ..Self::TEXT };
 }
 
 impl SettingType<u64> {

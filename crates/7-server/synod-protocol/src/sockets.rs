@@ -10,13 +10,14 @@ use synod_net::listen::{
 };
 use synod_net::tls::TlsOptions;
 
-use crate::{Listener, Security, Settings, Transport};
+use crate::{Endpoint, Listener, Security, Settings, Transport};
 
 /// Bound, non-blocking sockets by listener. They are not registered with a runtime yet.
 #[derive(Debug, Default)]
 pub struct Sockets {
     tcp: BTreeMap<&'static str, Vec<Bound>>,
     udp: BTreeMap<&'static str, Vec<UdpSocket>>,
+    endpoints: BTreeMap<&'static str, Vec<Endpoint>>,
 }
 
 impl Sockets {
@@ -30,6 +31,21 @@ impl Sockets {
         tls: &TlsOptions,
         protection: Protection,
     ) -> Result<(), BindError> {
+        let endpoint = Endpoint { url: url.into(), ..Endpoint::default() };
+        self.bind_endpoint(listener, &endpoint, settings, tls, protection)
+    }
+
+    /// As `bind`, and notes the endpoint of each socket.
+    #[doc(hidden)]
+    pub fn bind_endpoint(
+        &mut self,
+        listener: &Listener,
+        endpoint: &Endpoint,
+        settings: &Settings,
+        tls: &TlsOptions,
+        protection: Protection,
+    ) -> Result<(), BindError> {
+        let url = endpoint.url.as_str();
         let bad = |why| BindError::BadAddress { address: url.to_owned(), why };
         let addresses = match &listener.security {
             Security::ClientTls => resolve_protected(url, tls, protection)?,
@@ -58,6 +74,7 @@ impl Sockets {
         for (socket, udp) in addresses.into_iter().map(bind).collect::<Result<Vec<_>, _>>()? {
             self.tcp.entry(listener.name).or_default().push(Bound { socket, is_tls });
             self.udp.entry(listener.name).or_default().extend(udp);
+            self.endpoints.entry(listener.name).or_default().push(endpoint.clone());
         }
         Ok(())
     }
@@ -65,6 +82,12 @@ impl Sockets {
     /// The listener's TCP sockets, unless they have been taken.
     pub fn tcp(&self, listener: &Listener) -> &[Bound] {
         self.tcp.get(listener.name).map_or(&[], Vec::as_slice)
+    }
+
+    /// The endpoint of each TCP socket, also after they have been taken.
+    #[doc(hidden)]
+    pub fn endpoints(&self, listener: &Listener) -> &[Endpoint] {
+        self.endpoints.get(listener.name).map_or(&[], Vec::as_slice)
     }
 
     /// Takes the listener's TCP sockets.

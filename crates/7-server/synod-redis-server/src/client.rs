@@ -35,10 +35,17 @@ pub(super) struct Client {
     was_admitted: bool,
     db: u32,
     port: u16,
+    /// The index of the listening socket.
+    socket: usize,
 }
 
 impl Client {
-    pub fn new(server: Arc<RedisServer>, certified: Option<CommonName>, port: u16) -> Client {
+    pub fn new(
+        server: Arc<RedisServer>,
+        certified: Option<CommonName>,
+        port: u16,
+        socket: usize,
+    ) -> Client {
         let who = match certified {
             Some(CommonName(name)) => Identity::User { name, proved_at: BY_CERTIFICATE },
             None => Identity::Nobody,
@@ -53,6 +60,7 @@ impl Client {
             was_admitted: false,
             db: 0,
             port,
+            socket,
         };
         client.log_out();
         client
@@ -189,7 +197,11 @@ impl Host for Client {
     }
 
     fn addresses(&self) -> BoxFuture<'_, Vec<Address>> {
-        Box::pin(self.server.addresses.all())
+        Box::pin(self.server.addresses.all(self.socket))
+    }
+
+    fn listener(&self) -> usize {
+        self.socket
     }
 
     fn persistence(&self) -> Vec<(&'static str, String)> {

@@ -11,11 +11,12 @@ use crate::server::start;
 /// The entry in a server's list of protocols.
 pub const PROTOCOL: Protocol = Protocol { listeners: &[LISTENER], settings: SETTINGS, start };
 
-/// The address to give to Redis clients.
+/// The addresses to give to Redis clients, separated by commas.
 pub const ADVERTISE_REDIS: TypedSetting<String> = TypedSetting::new(
     "advertise-redis",
-    SettingType::ADDRESS,
-    "Address to advertise to Redis Cluster clients [default: the listen address]",
+    SettingType::ADDRESS_LIST,
+    "Address to advertise to the Redis Cluster and Sentinel clients of each listener, by name or \
+     position [default: the listen address]",
 );
 
 /// The port for Redis clients.
@@ -32,7 +33,8 @@ pub const LISTENER: Listener = Listener {
     ..Listener::new(
         "Redis's protocol",
         "listen-redis",
-        "Addresses to listen on for Redis clients, such as 127.0.0.1:6379 [default: disabled]",
+        "Addresses to listen on for Redis clients, such as 127.0.0.1:6379 or NAME://127.0.0.1:6379 \
+         [default: disabled]",
     )
 };
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rustix::net::sockopt;
+use synod_api::etcd::common_name::CommonName;
 use synod_client::NodeHandle;
 use synod_net::auth::logins::Logins;
 use synod_net::auth::{AuthSnapshot, Passwords};
@@ -12,7 +13,7 @@ use synod_net::listen::Bound;
 use synod_net::threads::Dispatcher;
 use synod_net::tls::{Acceptor, Stream};
 use synod_protocol::objects::Objects;
-use synod_protocol::{Context, Service, Sockets, TcpPort};
+use synod_protocol::{Context, EndpointSecurity, Service, Sockets, TcpPort};
 use synod_redis::{ConnectionAddrs, Inspector, RedisMode, RedisService};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
@@ -30,8 +31,10 @@ pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Serv
     let inspector = Arc::new(Inspector::new(context.tables.clone(), context.node_id));
     crate::doctor::register(context, inspector.clone());
     crate::console::register(context, inspector);
-    let sockets = sockets.take_tcp(&LISTENER);
-    let Some(first) = sockets.first() else { return Ok(Service::default()) };
+    let (bound, endpoints) = (sockets.take_tcp(&LISTENER), sockets.endpoints(&LISTENER));
+    if bound.is_empty() {
+        return Ok(Service::default());
+    }
     let most = context.port_options.max_connections;
     let service = RedisService::new(context.tables.clone(), context.node_id, most);
     context.apis.register("redis", service.requests.clone());
@@ -43,7 +46,8 @@ pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Serv
     let server = Arc::new(RedisServer {
         service,
         mode: mode(&context.settings),
-        addresses: Addresses::new(context, first.socket.local_addr()?),
+        addresses: Addresses::new(context, endpoints, &bound)?,
+        security: endpoints.iter().map(|own| context.security_of(own)).collect::<Result<_, _>>()?,
         tables: context.tables.clone(),
         rdb_files: RdbFiles::new(context.tables.clone(), &context.data_directory),
         node: context.node.clone(),
@@ -56,9 +60,10 @@ pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Serv
         started: Instant::now(),
         run_id: std::iter::repeat_with(|| fastrand::digit(16)).take(40).collect(),
     });
-    let listen = |socket| server.clone().listen(socket, context.port_options.dispatcher.clone());
-    Ok(sockets
+    let listen = |(index, socket)| server.clone().listen(socket, index, context.dispatcher());
+    Ok(bound
         .into_iter()
+        .enumerate()
         .map(listen)
         .fold(Service::default(), |all, task| all.with_named_task("redis-port", task)))
 }
@@ -68,6 +73,8 @@ pub(crate) struct RedisServer {
     service: Arc<RedisService>,
     pub mode: RedisMode,
     pub addresses: Arc<Addresses>,
+    /// For each socket.
+    security: Vec<EndpointSecurity>,
     pub tables: synod_tables::Router,
     pub rdb_files: Arc<RdbFiles>,
     pub node: NodeHandle,
@@ -83,8 +90,10 @@ pub(crate) struct RedisServer {
 
 impl RedisServer {
     /// The socket and its connections belong to the runtime that runs this task.
-    async fn listen(self: Arc<Self>, bound: Bound, threads: Dispatcher) {
-        let serve = |socket, acceptor| self.clone().serve(socket, acceptor);
+    async fn listen(self: Arc<Self>, bound: Bound, index: usize, threads: Dispatcher) {
+        let serve = |socket, acceptor| {
+            self.clone().serve(socket, self.security[index].acceptor(acceptor), index)
+        };
         let stop = async {
             let mut users = self.users.clone();
             loop {
@@ -98,7 +107,7 @@ impl RedisServer {
         tokio::join!(stop, self.port.listen(bound, threads, serve));
     }
 
-    async fn serve(self: Arc<Self>, socket: TcpStream, acceptor: Option<Acceptor>) {
+    async fn serve(self: Arc<Self>, socket: TcpStream, acceptor: Option<Acceptor>, index: usize) {
         // It fails if the client is gone already.
         let Ok((ends, port)) = prepare(&socket) else { return };
         let (mut stream, certified) = match &acceptor {
@@ -124,7 +133,8 @@ impl RedisServer {
             };
             return drop(timeout(CLOSE_TIMEOUT, reject).await);
         }
-        let host = Client::new(self.clone(), certified, port);
+        let certified = certified.or(self.security[index].user.clone().map(CommonName));
+        let host = Client::new(self.clone(), certified, port, index);
         self.service.clone().serve(stream, ends, Box::new(host)).await;
     }
 }

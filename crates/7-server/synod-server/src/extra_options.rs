@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use synod_base::{ConsensusProtocol, MemoryBudget};
 use synod_net::cores::core_count;
-use synod_protocol::{Listener, Protocol, SettingError, Settings};
+use synod_protocol::{Endpoint, Listener, Protocol, SettingError, Settings};
 
 use crate::error::OptionsError;
 use crate::options::{ServerOptions, check_certificate, check_url};
@@ -44,6 +44,9 @@ pub struct ExtraOptions {
     /// The files that the settings came from, which jobs must not read.
     #[doc(hidden)]
     pub config_files: Vec<std::path::PathBuf>,
+    /// One for each entry of `ServerOptions::listen_client`, if they have names or advertised addresses of
+    /// their own.
+    pub(crate) client_endpoints: Vec<Endpoint>,
 }
 
 /// The default budget of `synod server`: half of the memory of the machine, or of the process's cgroup.
@@ -78,6 +81,7 @@ impl Default for ExtraOptions {
             memory_budget_bytes: MemoryBudget::DEFAULT_BYTES,
             transfer_bytes_per_second: 256 << 20,
             config_files: Vec::new(),
+            client_endpoints: Vec::new(),
         }
     }
 }
@@ -125,12 +129,23 @@ impl ExtraOptions {
         let extra = self.merged(options);
         for listener in extra.listeners() {
             let urls = listener.listen_urls(&extra.settings);
-            let advertised = listener.advertised_url(&extra.settings);
+            let advertised = listener.advertised_urls(&extra.settings);
             urls.iter().chain(&advertised).try_for_each(|url| check_url(url))?;
+            endpoints(listener, &extra.settings)?;
             if listener.uses_client_tls() {
                 check_certificate(&options.client_tls, &urls)?;
             }
         }
         Ok(extra)
     }
+}
+
+pub(crate) fn endpoints(
+    listener: &Listener,
+    settings: &Settings,
+) -> Result<Vec<Endpoint>, OptionsError> {
+    listener.endpoints(settings).map_err(|why| OptionsError::BadAddress {
+        address: settings.get(&listener.listen).unwrap_or_default().into(),
+        why: why.to_string(),
+    })
 }

@@ -4,13 +4,14 @@
 use std::io;
 use std::net::SocketAddr;
 
+use synod_api::etcd::cluster::ListenerPosition;
 use synod_net::listen::{
     BindError, Bound, Protection, TokioBound, addresses, are_loopback, bind_all, urls,
 };
-use synod_protocol::{Listener, Sockets};
+use synod_protocol::{Endpoint, Listener, Sockets};
 
 use crate::error::ServerError;
-use crate::extra_options::ExtraOptions;
+use crate::extra_options::{ExtraOptions, endpoints};
 use crate::options::ServerOptions;
 use crate::protocols::released::DiscoveryAddresses;
 
@@ -18,6 +19,12 @@ use crate::protocols::released::DiscoveryAddresses;
 #[derive(Debug)]
 pub struct Listeners {
     pub(crate) client: Vec<Bound>,
+    /// For each socket of the client port.
+    pub(crate) client_endpoints: Vec<Endpoint>,
+    /// Likewise. `None` if clients are told all URLs.
+    pub(crate) client_positions: Vec<Option<ListenerPosition>>,
+    /// The URL of each position.
+    pub(crate) paired_urls: Vec<String>,
     peer: Vec<Bound>,
     pub(crate) metrics: Vec<Bound>,
     pub(crate) protocols: Sockets,
@@ -41,17 +48,28 @@ impl Listeners {
         // Clients need no certificates, because they can authenticate with passwords.
         let protection = wanted(Protection::Tls);
         let mut listeners = Listeners {
-            client: bind_all(&options.listen_client, client, protection)?,
-            peer: bind_all(&options.listen_peer, peer, wanted(Protection::Certificates))?,
-            metrics: bind_all(&options.listen_metrics, client, Protection::None)?,
+            client: Vec::new(),
+            client_endpoints: Vec::new(),
+            client_positions: Vec::new(),
+            paired_urls: Vec::new(),
+            peer: Vec::new(),
+            metrics: Vec::new(),
             protocols: Sockets::default(),
             declared: extra.listeners().collect(),
             is_from_caller: false,
         };
+        listeners.bind_client(options, &extra.client_endpoints, protection)?;
+        listeners.peer = bind_all(&options.listen_peer, peer, wanted(Protection::Certificates))?;
+        listeners.metrics = bind_all(&options.listen_metrics, client, Protection::None)?;
         for listener in extra.listeners() {
-            for url in listener.listen_urls(&extra.settings) {
-                match listeners.protocols.bind(listener, &url, &extra.settings, client, protection)
-                {
+            for endpoint in endpoints(listener, &extra.settings)? {
+                match listeners.protocols.bind_endpoint(
+                    listener,
+                    &endpoint,
+                    &extra.settings,
+                    client,
+                    protection,
+                ) {
                     Err(BindError::AddressInUse { .. }) if options.skip_taken_ports => {}
                     bound => bound?,
                 }
@@ -63,6 +81,31 @@ impl Listeners {
             listeners.warn_if_unauthenticated();
         }
         Ok(listeners)
+    }
+
+    fn bind_client(
+        &mut self,
+        options: &ServerOptions,
+        paired: &[Endpoint],
+        protection: Protection,
+    ) -> Result<(), BindError> {
+        // A program may have replaced the addresses after they were paired.
+        let is_paired = paired.iter().map(|own| &own.url).eq(&options.listen_client);
+        let count = options.listen_client.len();
+        for (index, url) in options.listen_client.iter().enumerate() {
+            let sockets = bind_all(std::slice::from_ref(url), &options.client_tls, protection)?;
+            let endpoint = if is_paired { paired[index].clone() } else { Endpoint::default() };
+            if is_paired {
+                let bound = sockets.first().map(Bound::url).unwrap_or_default();
+                self.paired_urls.push(endpoint.advertised.clone().unwrap_or(bound));
+            }
+            for socket in sockets {
+                self.client.push(socket);
+                self.client_endpoints.push(endpoint.clone());
+                self.client_positions.push(is_paired.then_some(ListenerPosition { index, count }));
+            }
+        }
+        Ok(())
     }
 
     /// Without client certificates, TLS authenticates only the server.
@@ -124,13 +167,18 @@ impl Listeners {
         std::iter::once(&self.client[..]).chain(listeners.map(|own| self.protocols.tcp(own)))
     }
 
-    /// The open ports that accept writes, each named as in its flag `--listen-NAME`.
-    pub(crate) fn by_name(&self) -> impl Iterator<Item = (&'static str, &[Bound])> {
-        let mut all = vec![("client", &self.client[..]), ("peer", &self.peer[..])];
+    /// The open ports that accept writes, each named as in its flag `--listen-NAME`. The peer port has no
+    /// endpoints.
+    pub(crate) fn by_name(&self) -> impl Iterator<Item = (&'static str, &[Bound], &[Endpoint])> {
+        let mut all = vec![
+            ("client", &self.client[..], &self.client_endpoints[..]),
+            ("peer", &self.peer[..], &[]),
+        ];
         for own in self.declared.iter().filter(|listener| listener.uses_client_tls()) {
-            all.push((own.listen.name.trim_start_matches("listen-"), self.protocols.tcp(own)));
+            let name = own.listen.name.trim_start_matches("listen-");
+            all.push((name, self.protocols.tcp(own), self.protocols.endpoints(own)));
         }
-        all.into_iter().filter(|(_, sockets)| !sockets.is_empty())
+        all.into_iter().filter(|(_, sockets, _)| !sockets.is_empty())
     }
 
     /// Second handles on the peers' sockets, for the runtime this is called in.

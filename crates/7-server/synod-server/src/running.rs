@@ -613,6 +613,9 @@ fn log_retention(memory: &MemoryBudget) -> LogRetention {
 }
 
 fn client_urls(options: &ServerOptions, listeners: &Listeners) -> Vec<String> {
+    if !listeners.paired_urls.is_empty() {
+        return listeners.paired_urls.clone();
+    }
     if !options.advertise_client.is_empty() {
         return options.advertise_client.clone();
     }
@@ -629,7 +632,7 @@ fn client_tls(
     let mut addresses = [&options.listen_client[..], &options.advertise_client].concat();
     for listener in extra.listeners().filter(|listener| listener.uses_client_tls()) {
         addresses.extend(listener.listen_urls(&extra.settings));
-        addresses.extend(listener.advertised_url(&extra.settings));
+        addresses.extend(listener.advertised_urls(&extra.settings));
     }
     let (rules, timeout) = (&options.tls_rules, options.first_request_timeout);
     Ok(PortTls::open(Port::Client, tls, rules, folder.path(), &addresses, timeout)?)

@@ -181,7 +181,9 @@ fn check_exposure(options: &ServerOptions, extra: &ExtraOptions) -> Outcome {
     let (client, peer) = (clients.find(is_open), peers.find(is_open));
     let Some(open) = client.or(peer) else { return Ok(()) };
     if options.insecure {
-        let has_users = peer.is_none() && extra.settings.value(&settings::S3_ACCESS_KEY).is_some();
+        let has_users = peer.is_none()
+            && extra.settings.value(&settings::S3_ACCESS_KEY).is_some()
+            && extra.settings.value(&settings::LISTENER_USERS).is_none();
         let missing = if has_users { "encryption" } else { "encryption or authentication" };
         _ = writeln!(
             std::io::stderr(),

@@ -5,6 +5,7 @@
 mod clocks;
 mod files;
 mod kafka_clients;
+mod listeners;
 mod memory;
 mod redis;
 mod redis_access;

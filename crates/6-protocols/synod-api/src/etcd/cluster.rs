@@ -7,6 +7,25 @@ use synod_request::{Header, Member, Reply, Request, Response};
 use super::error::{Rejection, unexpected};
 use super::header::header;
 
+/// A request extension: which listener a client has come through, if each advertises one URL of its own.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ListenerPosition {
+    pub index: usize,
+    pub count: usize,
+}
+
+impl ListenerPosition {
+    /// Leaves each member only its client URL at this position. One with another number of URLs keeps all.
+    pub(crate) fn narrow(mut reply: Reply, Self { index, count }: Self) -> Reply {
+        if let Ok((_, Response::Members { members, .. })) = &mut reply {
+            for member in members.iter_mut().filter(|member| member.client_urls.len() == count) {
+                member.client_urls = vec![member.client_urls.swap_remove(index)];
+            }
+        }
+        reply
+    }
+}
+
 /// Converts a `Cluster.MemberAdd` request for the node.
 #[must_use]
 pub fn member_add_request(request: pb::MemberAddRequest) -> Request {

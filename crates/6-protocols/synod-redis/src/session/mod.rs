@@ -93,6 +93,7 @@ impl<'a> Session<'a> {
         account: &MemoryBudget,
     ) -> Self {
         client.state().user = host.user();
+        client.state().listener = host.listener();
         let (mode, traffic) = (host.mode(), service.traffic.clone());
         Session {
             service,

@@ -3,7 +3,7 @@
 //! Any node takes writes, so a client with an outdated master is only slower. No replicas are listed,
 //! because reads go to the leader anyway.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,10 +20,12 @@ use crate::{Address, locked};
 /// What this node has told its clients.
 #[derive(Default)]
 pub(crate) struct SentinelState {
-    master: Option<Address>,
+    /// By listener, because each has its own addresses.
+    masters: BTreeMap<usize, Address>,
     /// The master names that clients have asked for.
     names: BTreeSet<String>,
-    next_check: Option<Instant>,
+    /// By listener.
+    next_checks: BTreeMap<usize, Instant>,
 }
 
 struct View {
@@ -70,17 +72,17 @@ impl Session<'_> {
         self.topics[0].contains(&TOPIC)
     }
 
-    /// Subscribers call it regularly, and one of them looks for the master.
+    /// Subscribers call it regularly, and one of each listener looks for the master.
     pub(super) async fn check_master(&mut self) {
-        let (now, service) = (Instant::now(), self.service.clone());
-        if locked(&service.sentinel).next_check <= Some(now) {
-            locked(&service.sentinel).next_check = Some(now + CHECK_INTERVAL / 2);
+        let (now, service, listener) = (Instant::now(), self.service.clone(), self.host.listener());
+        if locked(&service.sentinel).next_checks.get(&listener) <= Some(&now) {
+            locked(&service.sentinel).next_checks.insert(listener, now + CHECK_INTERVAL / 2);
             // Without a leader there is nothing to announce yet.
             drop(self.find_master(None).await);
         }
     }
 
-    /// Announces the master to this node's subscribers if it has changed.
+    /// Announces the master to this listener's subscribers if it has changed.
     async fn find_master(&mut self, asked: Option<String>) -> Result<View, CommandError> {
         let answer = self.partition_client().await?.call(0, Request::Stats(Vec::new())).await;
         let Answer::Stats(stats) = answer.map_err(CommandError::into_retryable)? else {
@@ -96,7 +98,10 @@ impl Session<'_> {
         if state.names.len() < MAX_NAMES {
             state.names.extend(asked);
         }
-        if let Some(old) = state.master.replace(master.clone()).filter(|old| *old != master) {
+        let listener = self.host.listener();
+        if let Some(old) =
+            state.masters.insert(listener, master.clone()).filter(|old| *old != master)
+        {
             for name in BTreeSet::from_iter(state.names.iter().chain(&names)) {
                 let text =
                     format!("{name} {} {} {} {}", old.host, old.port, master.host, master.port);
@@ -105,7 +110,7 @@ impl Session<'_> {
                     channel: TOPIC.name().clone(),
                     text: text.into(),
                 };
-                self.service.subscriptions.deliver_locally(message);
+                self.service.subscriptions.deliver_locally(&message, listener);
             }
         }
         Ok(View { master, sentinels, names })

@@ -75,6 +75,8 @@ pub struct ClientPort {
 
 struct Shared {
     routes: Router,
+    /// Stands in for the certificate of a client that has none.
+    default_name: Option<CommonName>,
     options: PortOptions,
     http: auto::Builder<TokioExecutor>,
     memory: MemoryBudget,
@@ -96,8 +98,34 @@ impl ClientPort {
         let routes = routes.with_state(());
         let (http, log_limit) = (http_settings(), Mutex::new(LogLimit::new()));
         ClientPort {
-            shared: Arc::new(Shared { routes, options, http, memory, slots, log_limit, stop }),
+            shared: Arc::new(Shared {
+                routes,
+                default_name: None,
+                options,
+                http,
+                memory,
+                slots,
+                log_limit,
+                stop,
+            }),
         }
+    }
+
+    /// The same port and connection limit, for a socket with its own routes and default user.
+    #[must_use]
+    pub fn for_socket(&self, routes: Router, default_user: Option<Arc<str>>) -> Self {
+        let Shared { options, http, memory, slots, stop, .. } = &*self.shared;
+        let shared = Shared {
+            routes: routes.with_state(()),
+            default_name: default_user.map(CommonName),
+            options: options.clone(),
+            http: http.clone(),
+            memory: memory.clone(),
+            slots: slots.clone(),
+            log_limit: Mutex::new(LogLimit::new()),
+            stop: stop.clone(),
+        };
+        ClientPort { shared: Arc::new(shared) }
     }
 
     /// Accepts until the server stops, and returns when the answers under way have left, or their time is
@@ -164,6 +192,7 @@ impl Shared {
     async fn serve(&self, stream: Stream, common_name: Option<CommonName>, caller: ClientIp) {
         let has_request = Arc::new(AtomicBool::new(false));
         let routes = self.routes.clone();
+        let common_name = common_name.or(self.default_name.clone());
         let is_tls = matches!(stream, Stream::Tls(_));
         let calls =
             Calls::new(routes, &self.options, common_name, caller, is_tls, has_request.clone());

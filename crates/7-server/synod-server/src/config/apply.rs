@@ -8,8 +8,8 @@ use synod_protocol::Settings;
 
 use super::ConfigError::{self, Invalid};
 use super::flags::identity;
-use super::host_name;
 use super::settings::*;
+use super::{host_name, listeners};
 use crate::{BackupSchedule, ExtraOptions, InitialState, KeepHistory, ServerOptions};
 
 pub(super) fn apply(
@@ -56,11 +56,13 @@ pub(super) fn apply(
     assign(&mut options.client_tls.identity, identity(["--cert", "--key"], cert, key)?);
     let (cert, key) = (given.value(&PEER_CERT), given.value(&PEER_KEY));
     assign(&mut options.peer_tls.identity, identity(["--peer-cert", "--peer-key"], cert, key)?);
-    host_name::expand(options)?;
     if extra.auto_join && given.value(&JOIN).is_none() {
         join_unless_listed(options)?;
     }
-    crate::pki::configure(options, extra)
+    host_name::expand(options, extra)?;
+    crate::pki::configure(options, extra)?;
+    listeners::pair_client_addresses(options, extra)?;
+    listeners::check_security(options, extra)
 }
 
 fn assign<T>(field: &mut T, value: Option<impl Into<T>>) {

@@ -29,7 +29,12 @@ pub(super) fn parse(text: &str, protocols: &[Protocol]) -> Result<Settings, (usi
             return Err((offset, format!("unknown field `{key}`, expected one of `{keys}`")));
         };
         let written = ValueDeserializer::from(value.clone());
+        let mut listeners = protocols.iter().flat_map(|protocol| protocol.listeners);
+        let is_advertised =
+            listeners.any(|own| own.advertise.is_some_and(|own| own.name == setting.name));
         let text = match (setting.kind, value.get_ref()) {
+            // These keys were released with one address.
+            (_, DeValue::String(_)) if is_advertised => String::deserialize(written),
             (SettingKind::Addresses, _) => Vec::<String>::deserialize(written).map(|a| a.join(",")),
             (SettingKind::Switch, _) | (SettingKind::Choice { .. }, DeValue::Boolean(_)) => {
                 bool::deserialize(written).map(|is_on| is_on.to_string())

@@ -1,13 +1,21 @@
-//! Expands `{hostname}` in advertised client addresses, for an image that cannot know its container's name.
+//! Expands `{hostname}` in advertised addresses, for an image that cannot know its container's name.
 
 use std::io::Write;
 
 use synod_net::tls::self_signed_lacks;
 
-use crate::{ConfigError, ServerOptions};
+use crate::{ConfigError, ExtraOptions, ServerOptions};
 
-pub(super) fn expand(options: &mut ServerOptions) -> Result<(), ConfigError> {
-    if !options.advertise_client.iter().any(|url| url.contains(PLACEHOLDER)) {
+pub(super) fn expand(
+    options: &mut ServerOptions,
+    extra: &mut ExtraOptions,
+) -> Result<(), ConfigError> {
+    let flags = extra.listeners().filter_map(|listener| listener.advertise);
+    let given = Vec::from_iter(
+        flags.filter_map(|flag| Some((flag, extra.settings.get(&flag)?.to_owned()))),
+    );
+    let mut urls = options.advertise_client.iter().chain(given.iter().map(|(_, urls)| urls));
+    if !urls.any(|url| url.contains(PLACEHOLDER)) {
         return Ok(());
     }
     let name =
@@ -24,6 +32,10 @@ pub(super) fn expand(options: &mut ServerOptions) -> Result<(), ConfigError> {
     }
     for url in &mut options.advertise_client {
         *url = url.replace(PLACEHOLDER, name);
+    }
+    for (flag, urls) in given {
+        let expanded = extra.settings.set(&flag, &urls.replace(PLACEHOLDER, name));
+        expanded.map_err(|why| ConfigError::Invalid(format!("--{}: {why}", flag.name)))?;
     }
     Ok(())
 }

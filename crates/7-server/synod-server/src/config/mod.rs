@@ -5,6 +5,7 @@ mod builder;
 mod file;
 pub mod flags;
 mod host_name;
+pub(crate) mod listeners;
 pub mod settings;
 #[cfg(test)]
 mod tests;

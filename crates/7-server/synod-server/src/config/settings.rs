@@ -59,7 +59,8 @@ declare_settings! {
     pub DATA: PathBuf = "data", SettingType::PATH.named("DIR");
     /// Dedicated directory for the write-ahead log [default: inside the data directory]
     pub WAL_DIR: PathBuf = "wal-dir", SettingType::PATH.named("DIR");
-    /// Addresses to listen on for client traffic [default: 127.0.0.1:2379]
+    /// Addresses to listen on for client traffic, each with an optional NAME:// [default:
+    /// 127.0.0.1:2379]
     pub LISTEN_CLIENT: Vec<String> = "listen-client", SettingType::ADDRESSES;
     /// Addresses to listen on for peer traffic [default: 127.0.0.1:2380]
     pub LISTEN_PEER: Vec<String> = "listen-peer", SettingType::ADDRESSES;
@@ -71,8 +72,8 @@ declare_settings! {
 
 declare_settings! {
     pub(crate) const AFTER_PROTOCOLS;
-    /// Addresses to advertise to clients; `{hostname}` is this machine's name [default: the listen
-    /// addresses]
+    /// Addresses to advertise to all clients, or one for each listener; `{hostname}` is this machine's
+    /// name [default: the listen addresses]
     pub ADVERTISE_CLIENT: Vec<String> = "advertise-client", SettingType::ADDRESSES;
     /// Addresses to advertise to the other nodes [default: from --initial-cluster]
     pub ADVERTISE_PEER: Vec<String> = "advertise-peer", SettingType::ADDRESSES;
@@ -183,8 +184,12 @@ declare_settings! {
     /// [default: 90d]
     pub CERT_LIFETIME: Duration = "cert-lifetime", SettingType::DURATION;
     /// Ports that require a client certificate: none, or some of client, metrics, redis, kafka, mysql,
-    /// s3, consul and gateway [default: all with --client-ca, otherwise none]
+    /// s3, consul, gateway and the names of listeners [default: all with --client-ca, otherwise none]
     pub CLIENT_CERT_PORTS: String = "client-cert-ports", SettingType::TEXT.named("PORT,..");
+    /// Listeners whose clients need no login, each with the user whose rights they get
+    pub LISTENER_USERS: String = "listener-users", setting_type!(String, "NAME=USER,..", |text| {
+        super::listeners::parse_users(text).map(|_| text.to_owned())
+    });
 }
 
 declare_settings! {

@@ -119,6 +119,27 @@ fn jobs_are_on_unless_switched_off_and_commands_are_left_to_the_addresses() {
 }
 
 #[test]
+fn the_file_takes_one_advertised_address_or_a_list() {
+    for (value, expected) in [("'x:1'", ["x:1", "x:1"]), ("['x:1', 'y:2']", ["x:1", "y:2"])] {
+        let file = format!("listen_kafka = ['a:1', 'b:2']\nadvertise_kafka = {value}");
+        let endpoints =
+            synod_kafka_server::LISTENER.endpoints(&read(&file, &[]).unwrap().1.settings);
+        let advertised = endpoints.unwrap().into_iter().map(|own| own.advertised.unwrap());
+        assert_eq!(Vec::from_iter(advertised), expected);
+    }
+}
+
+#[test]
+fn client_addresses_pair_up_if_each_listener_has_one() {
+    for (advertise, paired_count) in [("x:1", 0), ("x:1,y:2", 2), ("x:1,y:2,z:3", 0)] {
+        let flags = ["--listen-client=a:1,b:2", "--advertise-client", advertise];
+        let (options, extra) = read("", &flags).unwrap();
+        assert_eq!(options.advertise_client.join(","), advertise);
+        assert_eq!(extra.client_endpoints.len(), paired_count);
+    }
+}
+
+#[test]
 fn an_error_in_the_file_has_its_line() {
     for bad in [
         "listen_clients = []",

@@ -132,9 +132,12 @@ fn check_ports(options: &ServerOptions, extra: &ExtraOptions) -> Result<(), Conf
     else {
         return Ok(());
     };
+    let listeners = crate::config::listeners::certified_listeners(&extra.settings);
     let mut known = vec!["client", "metrics"];
     known.extend(extra.protocols.iter().filter_map(port_name));
-    let why = match ports.split(',').find(|port| !known.contains(&port.trim())) {
+    let mut of_ports =
+        address::entries(&ports).filter(|port| !listeners.iter().any(|own| own == port));
+    let why = match of_ports.find(|port| !known.contains(port)) {
         Some(port) => format!("has no port `{port}`; use none, or some of {}", known.join(",")),
         None if options.client_tls.demands_certificates() => return Ok(()),
         None => "requires --client-ca, or --secure without --cert".to_owned(),

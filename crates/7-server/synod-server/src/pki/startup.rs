@@ -122,7 +122,7 @@ fn hosts(options: &ServerOptions, extra: &ExtraOptions, client_urls: &[String]) 
     urls.extend_from_slice(&options.listen_metrics);
     for listener in extra.listeners() {
         urls.extend(listener.listen_urls(&extra.settings));
-        urls.extend(listener.advertised_url(&extra.settings));
+        urls.extend(listener.advertised_urls(&extra.settings));
     }
     let mut hosts = Vec::from(["localhost", "127.0.0.1", "::1", WORKER_NAME].map(String::from));
     for (host, _) in urls.iter().filter_map(|url| host_and_port(url).rsplit_once(':')) {

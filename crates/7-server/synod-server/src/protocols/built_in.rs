@@ -18,8 +18,8 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use super::{
-    alerts, background, backups, compaction, etcd, file_scrub, file_sync, health, jobs, json,
-    memory, quarantine, security_warnings, topic_metrics,
+    alerts, background, backups, compaction, endpoints, etcd, file_scrub, file_sync, health, jobs,
+    json, memory, quarantine, security_warnings, topic_metrics,
 };
 use crate::data_folder::DataFolder;
 use crate::extra_options::ExtraOptions;
@@ -89,6 +89,7 @@ pub(crate) fn start(
         true => certifying.clone(),
         false => open.clone(),
     };
+    endpoints::provide_security(&context);
     let built_in = BUILT_IN.iter().filter_map(|start| start(&context));
     let mut all = built_in.fold(security_warnings::start(&context, &listeners), Service::merge);
     all = all.merge(super::slow_node::start(&context));
@@ -110,7 +111,8 @@ pub(crate) fn start(
     // The test of access rights takes the list of routes from this line.
     tracing::trace!(target: "routes", "client port: {routes:?}");
     context.shared.acceptor = acceptor_of("client");
-    let client_port = context.serve_http(options, routes.fallback(not_found), listeners.client)?;
+    let routes = routes.fallback(not_found);
+    let client_port = endpoints::serve_client_port(&context, options, &routes, &mut listeners)?;
 
     let options = PortOptions { name: "metrics port", ..context.port_options.clone() };
     let routes = health::routes(&context).fallback(not_found);

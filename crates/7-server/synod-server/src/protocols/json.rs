@@ -17,6 +17,7 @@ use futures_util::stream;
 use http_body_util::BodyExt;
 use serde_json::json;
 use synod_api::etcd::Rejection;
+use synod_api::etcd::cluster::ListenerPosition;
 use synod_api::etcd::json::{Call, calls, error, http_status};
 use synod_api::etcd::service::{MESSAGE_OVERHEAD_BYTES, Sender};
 use synod_base::MemoryBudget;
@@ -99,6 +100,9 @@ async fn answer(
     };
     let mut request = as_grpc(&call, &messages);
     request.extensions_mut().insert(sender);
+    if let Some(position) = parts.extensions.get::<ListenerPosition>() {
+        request.extensions_mut().insert(*position);
+    }
     let Ok(answer) = services.oneshot(request).await;
     if let Some(status) = Status::from_header_map(answer.headers())
         && status.code() != Code::Ok

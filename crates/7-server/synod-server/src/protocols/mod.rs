@@ -13,6 +13,7 @@ pub(crate) mod consul;
 mod coordination;
 pub(crate) mod directory;
 pub(crate) mod dns;
+mod endpoints;
 mod etcd;
 mod etcd_move;
 mod feeds;

@@ -26,6 +26,7 @@ use tokio::time::sleep;
 
 use super::ServerContext;
 use super::alerts::AlertState;
+use crate::config::listeners::{certified_listeners, listener_users};
 use crate::listeners::Listeners;
 use crate::pki;
 use crate::settings::CERT_LIFETIME;
@@ -140,8 +141,9 @@ impl Warnings {
 
 #[derive(Clone)]
 struct Ports {
-    /// Each name, and whether other machines can connect without a certificate.
-    exposed: Vec<(&'static str, bool)>,
+    /// Each name, whether other machines can connect without a certificate, and whether they then need no
+    /// password even if there are users.
+    exposed: Vec<(&'static str, bool, bool)>,
     is_insecure: bool,
     users: watch::Receiver<AuthSnapshot>,
     is_ready: watch::Receiver<bool>,
@@ -150,17 +152,27 @@ struct Ports {
 impl Ports {
     fn new(context: &ServerContext<'_>, listeners: &Listeners) -> Ports {
         let (options, mut exposed) = (context.options, Vec::new());
+        let (certified, with_user) =
+            (certified_listeners(&context.settings), listener_users(&context.settings));
         // Behind a gateway, the services check their own users.
-        for (name, sockets) in listeners.by_name().filter(|(name, _)| !name.starts_with("gateway"))
+        for (name, sockets, endpoints) in
+            listeners.by_name().filter(|(name, ..)| !name.starts_with("gateway"))
         {
             let needs_certificate = match name {
                 "peer" => options.peer_tls.demands_certificates(),
                 _ => pki::requires_certificate(options, &context.settings, name),
             };
-            let mut unverified = sockets.iter().filter(|one| !(one.is_tls && needs_certificate));
-            let is_exposed =
-                unverified.any(|one| one.socket.local_addr().is_ok_and(|a| !a.ip().is_loopback()));
-            exposed.push((name, is_exposed));
+            let (mut is_exposed, mut skips_login) = (false, name == "peer");
+            for (index, one) in sockets.iter().enumerate() {
+                let listener = endpoints.get(index).and_then(|own| own.name.as_ref());
+                let is_verified = one.is_tls
+                    && (needs_certificate || listener.is_some_and(|own| certified.contains(own)));
+                if !is_verified && one.socket.local_addr().is_ok_and(|a| !a.ip().is_loopback()) {
+                    is_exposed = true;
+                    skips_login |= listener.is_some_and(|own| with_user.contains_key(own));
+                }
+            }
+            exposed.push((name, is_exposed, skips_login));
         }
         let (users, is_ready) = (context.users.clone(), context.is_ready.clone());
         Ports { exposed, is_insecure: options.insecure, users, is_ready }
@@ -171,8 +183,9 @@ impl Ports {
         // A node that is joining does not know the users yet.
         let lacks_users = *self.is_ready.borrow() && !self.users.borrow().enabled;
         let exposed = self.exposed.iter();
-        exposed
-            .map(move |&(name, is_exposed)| (name, is_exposed && (lacks_users || name == "peer")))
+        exposed.map(move |&(name, is_exposed, skips_login)| {
+            (name, is_exposed && (lacks_users || skips_login))
+        })
     }
 }
 
