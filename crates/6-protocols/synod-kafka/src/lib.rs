@@ -23,6 +23,7 @@ mod quotas;
 mod scram;
 mod session;
 mod throttle;
+mod topic_uuid;
 mod topics;
 mod used_names;
 

@@ -17,9 +17,12 @@ use tokio::time::timeout;
 
 use crate::config::{ConfigFlags, Policy, Settings, own_config};
 use crate::quotas::Quotas;
+use crate::topic_uuid;
 
 pub(crate) struct Topic {
     pub id: TopicId,
+    /// What clients know as its ID.
+    pub uuid: u128,
     pub name: String,
     pub table: String,
     /// Those that have started. None while the topic is being created.
@@ -98,9 +101,10 @@ impl Topics {
             let assignments = topics.layout.assignments(&table);
             table.partitions.truncate(table.started_count());
             let needs_new_copies = topics.settings.needs_new_copies(&config);
-            let config = own_config(&config);
+            let (uuid, config) = (topic_uuid::of(TopicId(first.0), &config), own_config(&config));
             let topic = Arc::new(Topic {
                 id: TopicId(first.0),
+                uuid,
                 name: name.clone(),
                 table: table.name,
                 partitions: table.partitions,
@@ -132,8 +136,17 @@ impl Topics {
 
     /// The name of a topic that a request gives by name or by ID.
     pub fn resolve<'a>(&'a self, asked: &'a str) -> Result<&'a str, ErrorCode> {
-        let Some(id) = topic_id::from_name(asked) else { return Ok(asked) };
-        self.name_of(TopicId::from_uuid(id)).ok_or(ErrorCode::UNKNOWN_TOPIC_ID)
+        topic_id::from_name(asked).map_or(Ok(asked), |uuid| self.name_of_uuid(uuid))
+    }
+
+    pub fn name_of_uuid(&self, uuid: u128) -> Result<&str, ErrorCode> {
+        let topic = self.by_id.get(&topic_uuid::topic_id(uuid)).filter(|own| own.uuid == uuid);
+        Ok(&topic.ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?.name)
+    }
+
+    /// The coordinator knows topics by their UUIDs without a salt.
+    pub fn of_coordinator(&self, uuid: u128) -> Option<&Topic> {
+        Some(self.by_id.get(&TopicId::from_uuid(uuid))?)
     }
 
     pub fn partition(&self, name: &str, index: i32) -> Result<(&Arc<Topic>, GroupId), ErrorCode> {

@@ -169,10 +169,11 @@ impl Session<'_> {
             let exists = scope != Scope::Topic || tables.iter().any(|table| table.name == record);
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.unless(exists)?;
             let settings = Settings::new(&broker.options.flags, configs);
-            let old = configs.get(&record).map(own_config).unwrap_or_default();
+            let stored = configs.get(&record).cloned().unwrap_or_default();
+            let old = own_config(&stored);
             let is_full = old.is_empty() && settings.groups.len() >= MAX_CONFIGURED_GROUPS;
             let new = match change(scope, old, &settings)? {
-                new if scope == Scope::Topic => settings.with_copies(new),
+                new if scope == Scope::Topic => settings.replacing(&stored, new),
                 new if scope == Scope::Group && is_full && !new.is_empty() => {
                     let why = format!("at most {MAX_CONFIGURED_GROUPS} groups can have configs");
                     return Err(ErrorCode::POLICY_VIOLATION.because(why));

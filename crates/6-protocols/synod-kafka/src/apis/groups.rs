@@ -16,6 +16,7 @@ use crate::acl::CLUSTER_NAME;
 use crate::broker::{NO_COORDINATOR, for_all, or_empty};
 use crate::host::{Access, Resource};
 use crate::session::Session;
+use crate::topic_uuid;
 use crate::topics::Topics;
 
 impl Session<'_> {
@@ -141,12 +142,15 @@ impl Session<'_> {
 
     pub async fn consumer_heartbeat(
         &self,
-        request: ConsumerGroupHeartbeatRequest,
+        mut request: ConsumerGroupHeartbeatRequest,
         header: &RequestHeader,
     ) -> ConsumerGroupHeartbeatResponse {
         if let Some(why) = invalid_heartbeat(&request, header.version) {
             let (error, error_message) = (ErrorCode::INVALID_REQUEST, Some(why.into()));
             return ConsumerGroupHeartbeatResponse { error, error_message, ..Default::default() };
+        }
+        for owned in request.owned.iter_mut().flatten() {
+            owned.topic_id = topic_uuid::topic_id(owned.topic_id).to_uuid();
         }
         let (mut known, mut topics) = (self.broker.topics.cached(), None);
         let send = async {
@@ -158,7 +162,7 @@ impl Session<'_> {
                     topics: topics.take(),
                 });
                 match self.call_with_catalog(&request.group_id, call).await? {
-                    HeartbeatReply::Response(response) => return Ok(response),
+                    HeartbeatReply::Response(response) => return self.with_uuids(response).await,
                     HeartbeatReply::NeedsTopics(subscription) => {
                         known = self.broker.topics.latest().await.ok_or(NO_COORDINATOR)?;
                         topics = Some(self.resolve(&subscription, &known)?);
@@ -172,6 +176,24 @@ impl Session<'_> {
                 .then(|| "the group has members that use the classic protocol".into()),
             ..Default::default()
         })
+    }
+
+    /// Replaces the coordinator's topic IDs with those of clients. A deleted topic has none.
+    async fn with_uuids(
+        &self,
+        mut response: ConsumerGroupHeartbeatResponse,
+    ) -> Result<ConsumerGroupHeartbeatResponse, ErrorCode> {
+        let Some(Assignment { topics: assigned }) = &mut response.assignment else {
+            return Ok(response);
+        };
+        let mut topics = self.broker.topics.cached();
+        if assigned.iter().any(|own| topics.of_coordinator(own.topic_id).is_none()) {
+            topics = self.broker.topics.latest().await.ok_or(NO_COORDINATOR)?;
+        }
+        assigned.retain_mut(|own| {
+            topics.of_coordinator(own.topic_id).map(|topic| own.topic_id = topic.uuid).is_some()
+        });
+        Ok(response)
     }
 
     fn resolve(
@@ -234,8 +256,9 @@ impl Session<'_> {
         for assignment in members.flat_map(|own| [&mut own.assignment, &mut own.target_assignment])
         {
             assignment.topics.retain_mut(|own| {
-                let topic = self.find_topic(&topics, "", own.topic_id);
-                topic.map(|topic| own.name.clone_from(&topic.name)).is_ok()
+                let Some(topic) = topics.of_coordinator(own.topic_id) else { return false };
+                (own.topic_id, own.name) = (topic.uuid, topic.name.clone());
+                self.find_topic(&topics, &own.name, 0).is_ok()
             });
         }
         ConsumerGroupDescribeResponse { groups, ..Default::default() }

@@ -11,7 +11,6 @@ use synod_base::{GroupId, NodeId};
 use synod_kafka_wire::messages::*;
 use synod_kafka_wire::{ErrorCode, RequestHeader};
 use synod_tables::{final_name, is_draft};
-use synod_topic_coordinator::TopicId;
 
 use super::topics::check_name;
 use crate::host::{Access, Address, Addresses, Resource};
@@ -137,9 +136,7 @@ impl Session<'_> {
         id: u128,
     ) -> Result<&'t Topic, ErrorCode> {
         let name = match (name, id) {
-            ("", 1..) => {
-                topics.name_of(TopicId::from_uuid(id)).ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?
-            }
+            ("", 1..) => topics.name_of_uuid(id)?,
             _ => name,
         };
         self.check_topic(name, Access::Describe)?;
@@ -251,7 +248,7 @@ impl Cluster {
                 &ErrorCode::LEADER_NOT_AVAILABLE.unless(!topic.partitions.is_empty()),
             ),
             name: topic.name.clone(),
-            topic_id: topic.id.to_uuid(),
+            topic_id: topic.uuid,
             partitions: partitions.collect(),
             ..Default::default()
         }

@@ -163,7 +163,7 @@ impl Session<'_> {
         let all = || {
             let mut all = self.by_name(topics, &offsets.keys().chain(&unstable).copied().collect());
             for own in all.iter_mut().filter(|_| OffsetFetchRequest::API.has_topic_ids(version)) {
-                own.name = topic_id::to_name(topics.by_name[&*own.name].id.to_uuid());
+                own.name = topic_id::to_name(topics.by_name[&*own.name].uuid);
             }
             all
         };

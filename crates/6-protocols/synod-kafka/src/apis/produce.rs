@@ -298,7 +298,7 @@ impl ValidBatch {
     /// An earlier request may have given the topic by its name or by its ID.
     fn keys(&self) -> impl Iterator<Item = (i64, i32, String)> {
         let topic = &self.route.topic;
-        let names = [topic.name.clone(), topic_id::to_name(topic.id.to_uuid())];
+        let names = [topic.name.clone(), topic_id::to_name(topic.uuid)];
         names.into_iter().map(|name| (self.header.producer.id, self.index, name))
     }
 }

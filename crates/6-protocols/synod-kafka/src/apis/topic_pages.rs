@@ -57,7 +57,7 @@ impl Session<'_> {
                 let describe = |index| paged(cluster.describe_partition(topic, index));
                 page.topics.push(PagedTopic {
                     name: name.clone(),
-                    topic_id: topic.id.to_uuid(),
+                    topic_id: topic.uuid,
                     partitions: indexes.clone().map(describe).collect(),
                     authorized_operations: self.operations(true, Resource::Topic, &name),
                     ..Default::default()

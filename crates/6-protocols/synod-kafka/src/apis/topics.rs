@@ -15,6 +15,7 @@ use crate::config::{self, Scope, own_config};
 use crate::host::{Access, Resource};
 use crate::placement::Placement;
 use crate::session::Session;
+use crate::topic_uuid;
 use crate::topics::Topics;
 
 /// A valid request for a topic.
@@ -28,12 +29,13 @@ impl Session<'_> {
     pub async fn create_topics(&self, request: CreateTopicsRequest) -> CreateTopicsResponse {
         let cluster = self.latest_cluster().await;
         let nodes = cluster.as_ref().map_or(0, |(_, placement)| placement.members.len() as u32);
-        let allows_drafts =
-            !self.has_connection && self.broker.router.has_format(FormatVersion::V6).await;
-        let check = |asked| {
+        let has_v6 = self.broker.router.has_format(FormatVersion::V6).await;
+        let allows_drafts = has_v6 && !self.has_connection;
+        let check = |asked: &CreatableTopic| {
             ErrorCode::POLICY_VIOLATION.unless(request.topics.len() <= MAX_PARTITIONS)?;
             let (topics, placement) = cluster.as_ref().ok_or_else(unavailable)?;
             let mut new = self.check_new(asked, topics, nodes, allows_drafts)?;
+            new.config.extend(has_v6.then(|| topic_uuid::new_salt(&asked.name)));
             let assigned = check_assignments(asked, topics, placement)?;
             if let Some(first) = assigned.first() {
                 (new.partitions, new.replicas) = (assigned.len() as u32, first.len() as u32);
@@ -58,7 +60,7 @@ impl Session<'_> {
                 CreatedConfig { name, value, source, ..Default::default() }
             });
             CreatedTopic {
-                topic_id: topics.get(&name).map_or(0, |topic| topic.id.to_uuid()),
+                topic_id: topics.get(&name).map_or(0, |topic| topic.uuid),
                 name,
                 partition_count: new.partitions as i32,
                 replication_factor: new.replicas.min(nodes) as i16,

@@ -8,6 +8,7 @@ use synod_tables::TopicConfig;
 use super::definition::Scope;
 use super::member_flags::{DELETING_CONFIGS, keeping_more};
 use super::settings::Settings;
+use crate::topic_uuid::SALT;
 
 /// The configs that a user has set.
 #[must_use]
@@ -16,6 +17,7 @@ pub fn own_config(stored: &TopicConfig) -> TopicConfig {
     own.retain(|name, value| {
         !name.starts_with(MARK) && stored.get(&format!("{MARK}{name}")) != Some(&*value)
     });
+    own.remove(SALT);
     own
 }
 
@@ -38,9 +40,15 @@ impl Settings {
         config
     }
 
+    /// The same for a topic that exists. It keeps its UUID.
+    pub(crate) fn replacing(&self, stored: &TopicConfig, mut config: TopicConfig) -> TopicConfig {
+        config.extend(stored.get(SALT).map(|salt| (SALT.into(), salt.clone())));
+        self.with_copies(config)
+    }
+
     /// Outdated copies do no harm once all members ignore them.
     pub(crate) fn needs_new_copies(&self, stored: &TopicConfig) -> bool {
-        self.members.has_unknown() && self.with_copies(own_config(stored)) != *stored
+        self.members.has_unknown() && self.replacing(stored, own_config(stored)) != *stored
     }
 }
 

@@ -70,7 +70,8 @@ impl Broker {
         for table in tables.iter().filter(|table| table.topic_name().is_some()) {
             let stored = configs.get(&table.name).cloned().unwrap_or_default();
             if count < TOPICS_PER_EDIT && settings.needs_new_copies(&stored) {
-                configs.insert(table.name.clone(), settings.with_copies(own_config(&stored)));
+                configs
+                    .insert(table.name.clone(), settings.replacing(&stored, own_config(&stored)));
                 count += 1;
             }
         }

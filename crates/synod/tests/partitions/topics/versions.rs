@@ -81,6 +81,49 @@ fn a_topic_id_reaches_its_topic_and_never_a_later_one_with_the_same_name() {
 }
 
 #[test]
+fn a_topic_keeps_its_id_and_an_emptied_cluster_does_not_give_it_to_another() {
+    let (_before, mut client) = one_node();
+    client.create("orders", "").unwrap();
+    let id = id_of(&mut client, "orders");
+    let configs = vec![ConfigValue { name: "retention.ms".into(), value: Some("-1".into()) }];
+    let resource = AlterConfigsResource { resource_type: 2, name: "orders".into(), configs };
+    let altered =
+        client.call(&AlterConfigsRequest { resources: vec![resource], ..Default::default() });
+    assert_eq!(altered.resources[0].error, ErrorCode::NONE);
+    assert_eq!(id_of(&mut client, "orders"), id);
+
+    let (_after, mut client) = one_node();
+    client.create("payments", "").unwrap();
+    let produced = call(&mut client, 13, &produce_request(&id, batch(record(0, 1))));
+    assert_eq!(only(produced.topics).error, ErrorCode::UNKNOWN_TOPIC_ID);
+}
+
+#[test]
+fn a_consumer_group_names_a_topic_by_the_id_in_the_metadata() {
+    let (_brokers, mut client) = one_node();
+    client.create("t", "").unwrap();
+    let topic_id = topic_id::from_name(&id_of(&mut client, "t")).unwrap();
+    let mut heartbeat = ConsumerGroupHeartbeatRequest {
+        group_id: "g".into(),
+        member_id: "m".into(),
+        rebalance_timeout_ms: 60_000,
+        topic_names: Some(vec!["t".into()]),
+        owned: Some(Vec::new()),
+        ..Default::default()
+    };
+    let assigned = wait_for("an assignment", TIMEOUT, || {
+        let response = client.call(&heartbeat);
+        heartbeat.member_epoch = response.member_epoch;
+        Some(response.assignment?.topics).filter(|topics| !topics.is_empty())
+    });
+    assert_eq!(assigned, [TopicPartitions { topic_id, partitions: vec![0] }]);
+    let describe =
+        ConsumerGroupDescribeRequest { group_ids: vec!["g".into()], ..Default::default() };
+    let described = client.call(&describe).groups.remove(0).members.remove(0).assignment.topics;
+    assert_eq!((described[0].topic_id, &*described[0].name), (topic_id, "t"));
+}
+
+#[test]
 fn a_batch_by_id_waits_for_the_first_one_that_failed_by_name() {
     let (_brokers, mut client) = one_node();
     let numbered = |base_sequence| {
