@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use tokio::runtime::Handle;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{sleep, timeout};
@@ -53,6 +54,18 @@ impl Upload {
         Ok(())
     }
 
+    /// Like [`Upload::write`], but does not copy a whole chunk, and drops it once it is stored.
+    #[doc(hidden)]
+    pub async fn write_chunk(&mut self, bytes: Bytes) -> Result<(), FileError> {
+        if !self.buffer.is_empty() || bytes.len() as u64 != self.layout.chunk_bytes {
+            return self.write(&bytes).await;
+        }
+        self.renewals.as_ref().ok_or(FileError::UploadClosed)?;
+        self.wait_for_writes(WINDOW_CHUNKS - 1).await?;
+        self.send(bytes);
+        Ok(())
+    }
+
     /// Makes the file visible, in place of any other at its path. It is then durable on a majority.
     pub async fn finish(self) -> Result<FileInfo, FileError> {
         self.finish_if(Condition::Always).await
@@ -62,7 +75,8 @@ impl Upload {
     pub async fn finish_if(mut self, condition: Condition) -> Result<FileInfo, FileError> {
         self.renewals.as_ref().ok_or(FileError::UploadClosed)?;
         let size_bytes = self.sent_bytes + self.buffer.len() as u64;
-        let inline = self.layout.is_inline(size_bytes).then(|| self.take_chunk());
+        let is_inline = self.layout.is_inline(size_bytes);
+        let inline = is_inline.then(|| Chunk::new(std::mem::take(&mut self.buffer).into()));
         self.flush().await?;
         let commit = Commit { upload: self.version.clone(), size_bytes, inline, condition };
         let result = self.files.call(Call::Commit(commit)).await;
@@ -100,14 +114,15 @@ impl Upload {
         Some(self.runtime.spawn(async move { drop(files.command(call).await) }))
     }
 
-    fn take_chunk(&mut self) -> Chunk {
-        self.sent_bytes += self.buffer.len() as u64;
-        Chunk::new(std::mem::take(&mut self.buffer).into())
+    fn send_buffer(&mut self) {
+        let bytes = std::mem::take(&mut self.buffer).into();
+        self.send(bytes);
     }
 
-    fn send_buffer(&mut self) {
+    fn send(&mut self, bytes: Bytes) {
         let (files, index) = (self.files.clone(), self.sent_bytes / self.layout.chunk_bytes);
-        let call = Call::Write { upload: self.version.clone(), index, chunk: self.take_chunk() };
+        self.sent_bytes += bytes.len() as u64;
+        let call = Call::Write { upload: self.version.clone(), index, chunk: Chunk::new(bytes) };
         self.writes.spawn(async move { files.command(call).await });
     }
 

@@ -8,10 +8,10 @@ use std::io::{self, IoSlice};
 use std::pin::pin;
 use std::time::Duration;
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures_util::FutureExt;
 use synod_base::MemoryBudget;
-use synod_base::memory::Reservation;
+use synod_base::memory::Intake;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 use tokio::time::timeout;
@@ -21,7 +21,7 @@ use crate::host::Host;
 use crate::session::{CloseReason, Response, Session};
 
 /// With its shares of the connection's window and of the node's memory.
-type Pending<'a> = (Response<'a>, (Option<SemaphorePermit<'a>>, Reservation));
+type Pending<'a> = (Response<'a>, (Option<SemaphorePermit<'a>>, Intake));
 
 impl Broker {
     /// Serves a Kafka client until it disconnects or must be disconnected.
@@ -77,21 +77,36 @@ async fn read_requests<'a>(
         }
         session.wait_while_muted().await;
         let own = window.acquire_many(length.clamp(MIN_COST_BYTES, WINDOW_BYTES) as u32).await.ok();
-        let is_too_large = length > MAX_REQUEST_BYTES;
-        // Earlier requests free their memory without this task, so it may wait.
-        let mut reserved = input.memory.reserve(if is_too_large { 0 } else { length }).await;
-        let response = if is_too_large {
+        let mut intake = input.memory.intake();
+        let response = if length > MAX_REQUEST_BYTES {
             input.refuse(session, length).await?
         } else {
-            let request = input.take(length, TRANSFER_TIMEOUT).await?;
-            reserved.set_waits_for_client(false);
-            session.start(request).await?
+            session.start(input.request(length, &mut intake).await?).await?
         };
-        drop(pending.send((response, (own, reserved))));
+        drop(pending.send((response, (own, intake))));
     }
 }
 
 impl Input<'_> {
+    /// Reads a request in steps, and counts each one when it has arrived.
+    async fn request(&mut self, length: usize, intake: &mut Intake) -> Result<Bytes, CloseReason> {
+        while self.buffer.len() + STEP_BYTES < length {
+            let arrived = self.buffer.len();
+            if self.buffer.capacity() < arrived + STEP_BYTES {
+                let capacity = (GROWTH_FACTOR * arrived).min(length + SMALL_BYTES);
+                self.buffer.reserve((capacity - arrived).max(STEP_BYTES));
+            }
+            let filled = timeout(TRANSFER_TIMEOUT, self.fill(arrived + 1)).await;
+            filled.map_err(|_| CloseReason::Timeout)??;
+            // Earlier requests free their memory without this task, so it may wait.
+            intake.grow(self.buffer.len(), length).await;
+        }
+        let request = self.take(length, TRANSFER_TIMEOUT).await?;
+        intake.grow(length, length).await;
+        intake.set_waits_for_client(false);
+        Ok(request)
+    }
+
     async fn take(&mut self, length: usize, time_limit: Duration) -> Result<Bytes, CloseReason> {
         if self.buffer.len() < length {
             timeout(time_limit, self.fill(length)).await.map_err(|_| CloseReason::Timeout)??;
@@ -108,7 +123,7 @@ impl Input<'_> {
         let ahead = (4 * length).clamp(MIN_READ_BYTES, SMALL_BYTES);
         self.buffer.reserve(length - self.buffer.len() + ahead);
         while self.buffer.len() < length {
-            match self.stream.read_buf(&mut self.buffer).await? {
+            match self.stream.read_buf(&mut (&mut self.buffer).limit(STEP_BYTES)).await? {
                 0 => return Err(CloseReason::Disconnected),
                 count => self.memory.note_traffic(count),
             }
@@ -200,6 +215,10 @@ const MAX_REQUEST_BYTES: usize = 100 * 1024 * 1024;
 /// An idle connection keeps the buffer of a request up to this size.
 const LARGE_BYTES: usize = 256 * 1024;
 const SMALL_BYTES: usize = 64 * 1024;
+/// The most that one read takes. It is counted afterwards.
+const STEP_BYTES: usize = 128 * 1024;
+/// The buffer of a large request grows to this many times what has arrived.
+const GROWTH_FACTOR: usize = 4;
 /// The unanswered requests of one connection, each of which counts for at least `MIN_COST_BYTES`.
 const WINDOW_BYTES: usize = 8 * 1024 * 1024;
 const MIN_COST_BYTES: usize = 32 * 1024;

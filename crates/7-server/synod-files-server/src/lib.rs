@@ -10,6 +10,6 @@ mod public;
 mod rights;
 mod server;
 
-pub use http::{download_body, parse_range};
+pub use http::{BufferError, BufferOptions, ChunkBuffer, download_body, parse_range};
 pub use server::{FileAccess, PROTOCOL, service_options};
 pub use synod_file_service::OWNERSHIP;

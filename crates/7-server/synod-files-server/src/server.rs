@@ -2,6 +2,7 @@
 
 use std::hash::{BuildHasher, RandomState};
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 
 use axum::routing::post;
@@ -43,6 +44,7 @@ pub(crate) struct FilesServer {
     pub node: NodeHandle,
     pub users: watch::Receiver<AuthSnapshot>,
     pub guard: ApiGuard,
+    pub data_directory: Arc<Path>,
 }
 
 /// Gives other ports the node's files, with the same permissions.
@@ -57,7 +59,14 @@ impl FileAccess {
             node: context.node.clone(),
             users: context.users.clone(),
             guard: ApiGuard::new(context),
+            data_directory: context.data_directory.as_path().into(),
         })))
+    }
+
+    /// Where the node's uploads are buffered.
+    #[must_use]
+    pub fn data_directory(&self) -> Arc<Path> {
+        self.0.data_directory.clone()
     }
 
     /// A client whose calls are authorized for this sender.

@@ -6,7 +6,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::time::Duration;
 
 use rustix::net::sockopt;
-use synod_base::memory::{MemoryBudget, MemoryExhausted, Reservation};
+use synod_base::memory::{Intake, MemoryBudget, MemoryExhausted};
 use synod_net::tls::Stream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -25,7 +25,7 @@ pub struct Packets {
     /// The account of the session that uses the socket.
     account: Option<MemoryBudget>,
     /// For `large`, and for the copies that are made of it on its way.
-    reservation: Option<Reservation>,
+    intake: Option<Intake>,
     output: Vec<u8>,
     /// How much of `output` has been sent.
     sent: usize,
@@ -54,7 +54,7 @@ impl Packets {
             payload: 0..0,
             large: Vec::new(),
             account: None,
-            reservation: None,
+            intake: None,
             output: Vec::new(),
             sent: 0,
             sequence,
@@ -69,7 +69,7 @@ impl Packets {
     }
 
     fn drop_payload(&mut self) {
-        (self.large, self.payload, self.reservation) = (Vec::new(), 0..0, None);
+        (self.large, self.payload, self.intake) = (Vec::new(), 0..0, None);
     }
 
     /// Reads a handshake packet and nothing beyond it, because TLS may follow.
@@ -125,45 +125,48 @@ impl Packets {
         Ok(u32::from_le_bytes([header[0], header[1], header[2], 0]) as usize)
     }
 
-    /// Allocates only for bytes that have arrived.
+    /// Allocates and counts memory only for bytes that have arrived.
     async fn read_large(&mut self, mut size: usize) -> io::Result<()> {
         let mut total = 0;
         loop {
             total += size;
             let (mut missing, fits) = (size, total <= self.max_payload_bytes);
-            if fits {
-                self.reserve(COPIES * total).await?;
-            }
             while missing > 0 {
                 self.continue_large(1).await?;
                 let count = missing.min(self.input.len() - self.position);
                 if fits {
                     self.large.extend_from_slice(&self.input[self.position..][..count]);
+                    self.count(self.large.len(), COPIES * total).await?;
                 }
                 self.position += count;
                 missing -= count;
             }
             if size < MAX_PACKET_BYTES {
-                return if fits { Ok(()) } else { Err(ErrorKind::FileTooLarge.into()) };
+                if !fits {
+                    return Err(ErrorKind::FileTooLarge.into());
+                }
+                return self.count(COPIES * total, COPIES * total).await;
             }
             self.continue_large(4).await?;
             size = self.read_header().await?;
         }
     }
 
-    async fn reserve(&mut self, bytes: usize) -> io::Result<()> {
+    /// Counts `bytes` for a payload that will need `total_bytes`.
+    async fn count(&mut self, bytes: usize, total_bytes: usize) -> io::Result<()> {
         let Some(account) = &self.account else { return Ok(()) };
-        // A session that waits while it holds memory could wait for itself.
+        let intake = self.intake.get_or_insert_with(|| account.intake());
+        intake.set_waits_for_client(false);
+        // A session that waits while it holds other memory could wait for itself.
         if account.account_bytes() > 0 {
-            self.reservation.get_or_insert_with(|| account.charge(0)).resize(bytes);
+            intake.grow_regardless(bytes);
+            intake.set_waits_for_client(true);
             return Ok(());
         }
-        let reserved = timeout(MAX_MEMORY_WAIT, account.reserve(bytes)).await;
-        self.reservation = Some(reserved.map_err(|_| {
+        timeout(MAX_MEMORY_WAIT, intake.grow(bytes, total_bytes)).await.map_err(|_| {
             account.note_refusal();
             io::Error::other(MemoryExhausted)
-        })?);
-        Ok(())
+        })
     }
 
     /// A peer that stalls within a payload loses its reservation once others need the memory.

@@ -6,6 +6,7 @@ use synod_base::memory::{MemoryBudget, MemoryUse};
 use synod_mysql_shards::Packets;
 use synod_mysql_wire::{Column, code, status};
 use synod_net::tls::Stream;
+use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::client::{Client, Outcome, WRITE_TIMEOUT};
@@ -74,6 +75,29 @@ async fn an_idle_client_is_disconnected_without_an_error_packet() {
     assert!(client.flush().await.is_err());
     drop(client);
     assert!(application.read().await.is_err());
+}
+
+#[tokio::test(flavor = "current_thread")]
+async fn a_large_packet_costs_what_has_arrived_until_it_is_complete() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut application = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+    let mut packets = Packets::new(Stream::Plain(listener.accept().await.unwrap().0), 0);
+    let budget = MemoryBudget::new(1 << 30);
+    packets.set_account(Some(budget.new_account()));
+    let used_bytes = || budget.used_bytes(MemoryUse::Connections);
+    let send = async {
+        let packet = [&3_000_000_u32.to_le_bytes()[..], &vec![7; 3_000_000]].concat();
+        application.write_all(&packet[..100_004]).await.unwrap();
+        while used_bytes() < 100_000 {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        assert_eq!(used_bytes(), 100_000);
+        application.write_all(&packet[100_004..]).await.unwrap();
+    };
+    assert_eq!(tokio::join!(send, packets.read()).1.unwrap().len(), 3_000_000);
+    assert_eq!(used_bytes(), 9_000_000, "the copies of the packet count too");
+    packets.set_account(None);
+    assert_eq!(used_bytes(), 0);
 }
 
 #[test]

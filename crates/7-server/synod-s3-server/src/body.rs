@@ -12,9 +12,10 @@ use synod_files::objects::Writer;
 use synod_s3::{Algorithm, Code, Decoder, Digests, Piece, Result, S3Error, Verifier, xml};
 use tokio::time::timeout;
 
-use crate::call::{CHUNK_BYTES, Call, TRANSFER_BYTES, out_of_memory};
+use crate::call::{CHUNK_BYTES, Call, out_of_memory};
+use crate::file_sink::FileSink;
 use crate::hashing::Hashing;
-use crate::responses::{set_header, transfer_failed};
+use crate::responses::set_header;
 
 pub(crate) struct RequestBody {
     stream: BodyDataStream,
@@ -23,11 +24,6 @@ pub(crate) struct RequestBody {
     awaits_continue: bool,
     has_ended: bool,
     read_bytes: u64,
-}
-
-enum Sink<'a> {
-    File(&'a mut Writer),
-    Xml(&'a mut Vec<u8>),
 }
 
 impl RequestBody {
@@ -41,11 +37,15 @@ impl RequestBody {
         }
     }
 
+    pub fn is_http2(&self) -> bool {
+        self.is_http2
+    }
+
     pub fn is_large(&self) -> bool {
         self.read_bytes > CHUNK_BYTES
     }
 
-    /// The reservation covers the chunks that `writer` has yet to send.
+    /// The reservation covers the last chunk, which `writer` has yet to send.
     pub async fn store(
         &mut self,
         call: &mut Call,
@@ -57,13 +57,40 @@ impl RequestBody {
         if length.is_none() && !self.is_http2 {
             return Err(Code::MissingContentLength.because("an upload needs a Content-Length"));
         }
-        self.read(call, Sink::File(writer), required).await
+        let (mut decoder, verifier) = Self::open(call, required)?;
+        let mut sink = FileSink::new(call, self, writer, verifier)?;
+        while let Some(mut input) = sink.next(self).await? {
+            while let Some(piece) = decoder.next(&mut input)? {
+                sink.push(piece).await?;
+            }
+        }
+        self.check_end(&decoder)?;
+        sink.finish().await
     }
 
     /// The reservation also covers the tree that the text is parsed into.
     pub async fn xml(&mut self, call: &mut Call) -> Result<(Vec<u8>, Reservation)> {
-        let mut text = Vec::new();
-        let (_, reserved) = self.read(call, Sink::Xml(&mut text), None).await?;
+        let (mut decoder, verifier) = Self::open(call, None)?;
+        if decoder.declared_bytes().is_some_and(|size| size > xml::MAX_BYTES as u64) {
+            return Err(too_much_xml());
+        }
+        let mut hashing = Hashing::new(verifier, &call.memory);
+        let (mut text, mut reserved) = (Vec::new(), call.memory.charge(0));
+        while let Some(mut input) = self.next_counted(&mut reserved).await? {
+            while let Some(piece) = decoder.next(&mut input)? {
+                if let Piece::Data(data) = &piece {
+                    if text.len() + data.len() > xml::MAX_BYTES {
+                        return Err(too_much_xml());
+                    }
+                    text.extend_from_slice(data);
+                }
+                hashing.push(piece).await?;
+            }
+            resize(&mut reserved, text.len())?;
+        }
+        self.check_end(&decoder)?;
+        hashing.finish().await?;
+        resize(&mut reserved, text.len() * XML_MEMORY_FACTOR)?;
         Ok((text, reserved))
     }
 
@@ -81,45 +108,30 @@ impl RequestBody {
         }
     }
 
-    async fn read(
-        &mut self,
-        call: &mut Call,
-        mut sink: Sink<'_>,
-        required: Option<Algorithm>,
-    ) -> Result<(Digests, Reservation)> {
-        let mut decoder = Decoder::new(&call.request)?;
-        let mut hashing = Hashing::new(Verifier::new(&call.request, call.signer.take(), required)?);
-        let declared_bytes = decoder.declared_bytes().or(self.has_ended.then_some(0));
-        let mut reserved = self.reserve(call, sink.memory_bytes(declared_bytes)?).await?;
-        while let Some(mut input) = self.next(&mut reserved).await? {
-            while let Some(piece) = decoder.next(&mut input)? {
-                if let Piece::Data(data) = &piece {
-                    sink.write(data).await?;
-                }
-                hashing.push(piece).await?;
-            }
-        }
+    fn open(call: &mut Call, required: Option<Algorithm>) -> Result<(Decoder, Verifier)> {
+        let decoder = Decoder::new(&call.request)?;
+        Ok((decoder, Verifier::new(&call.request, call.signer.take(), required)?))
+    }
+
+    fn check_end(&self, decoder: &Decoder) -> Result<()> {
         decoder.finish()?;
         // hyper reports some resets of an HTTP/2 stream as the end of its body.
-        if self.is_http2 && declared_bytes.is_none() && !self.stream.is_end_stream() {
+        if self.is_http2 && decoder.declared_bytes().is_none() && !self.stream.is_end_stream() {
             return Err(Code::IncompleteBody.because(INCOMPLETE));
         }
-        Ok((hashing.finish().await?, reserved))
+        Ok(())
     }
 
-    pub async fn reserve(&mut self, call: &Call, bytes: u64) -> Result<Reservation> {
-        if !self.is_http2 {
-            return call.reserve(bytes).await;
-        }
-        // A stream that waited unread would block the others of its connection.
-        call.memory.admit(|| bytes as usize).map_err(|_| out_of_memory())?;
-        Ok(call.memory.charge(bytes as usize))
-    }
-
-    pub async fn next(&mut self, reserved: &mut Reservation) -> Result<Option<Bytes>> {
+    /// For a caller that keeps `reserved` for as long as the client takes.
+    pub async fn next_counted(&mut self, reserved: &mut Reservation) -> Result<Option<Bytes>> {
         reserved.set_waits_for_client(true);
-        let next = timeout(STALL_TIMEOUT, self.stream.try_next()).await;
+        let next = self.next().await;
         reserved.set_waits_for_client(false);
+        next
+    }
+
+    pub async fn next(&mut self) -> Result<Option<Bytes>> {
+        let next = timeout(STALL_TIMEOUT, self.stream.try_next()).await;
         let next = next.map_err(|_| Code::RequestTimeout.because(INCOMPLETE))?;
         let next = next.map_err(|_| Code::IncompleteBody.because(INCOMPLETE))?;
         self.has_ended = next.is_none();
@@ -131,27 +143,11 @@ impl RequestBody {
     }
 }
 
-impl Sink<'_> {
-    fn memory_bytes(&self, declared_bytes: Option<u64>) -> Result<u64> {
-        match (self, declared_bytes) {
-            (Sink::File(_), size) => {
-                Ok(size.unwrap_or(u64::MAX).saturating_mul(2).min(TRANSFER_BYTES))
-            }
-            (Sink::Xml(_), Some(size)) if size > xml::MAX_BYTES as u64 => Err(too_much_xml()),
-            (Sink::Xml(_), size) => Ok(size.unwrap_or(xml::MAX_BYTES as u64) * XML_MEMORY_FACTOR),
-        }
-    }
-
-    async fn write(&mut self, data: &[u8]) -> Result<()> {
-        match self {
-            Sink::File(writer) => writer.write(data).await.map_err(transfer_failed)?,
-            Sink::Xml(text) if text.len() + data.len() > xml::MAX_BYTES => {
-                return Err(too_much_xml());
-            }
-            Sink::Xml(text) => text.extend_from_slice(data),
-        }
-        Ok(())
-    }
+/// Counts what is kept of a body. As on the client port, a large one is refused while the share is overdrawn.
+pub(crate) fn resize(reserved: &mut Reservation, bytes: usize) -> Result<()> {
+    reserved.budget().admit(|| bytes).map_err(|_| out_of_memory())?;
+    reserved.resize(bytes);
+    Ok(())
 }
 
 fn too_much_xml() -> S3Error {
@@ -162,4 +158,4 @@ fn too_much_xml() -> S3Error {
 pub(crate) const INCOMPLETE: &str = "the body is incomplete, and nothing was stored";
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 const LINGER: Duration = Duration::from_secs(30);
-const XML_MEMORY_FACTOR: u64 = 6;
+const XML_MEMORY_FACTOR: usize = 6;

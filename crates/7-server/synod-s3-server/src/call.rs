@@ -1,5 +1,6 @@
 //! What an operation works with.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,6 +25,8 @@ pub(crate) struct Call {
     pub objects: Objects,
     /// The connection's account.
     pub memory: MemoryBudget,
+    /// Where a slow upload is buffered.
+    pub data_directory: Arc<Path>,
     pub signer: Option<ChunkSigner>,
     pub request_id: String,
     /// `http` or `https`.
@@ -99,4 +102,4 @@ pub(crate) fn out_of_memory() -> S3Error {
 pub(crate) const CHUNK_BYTES: u64 = Layout::DEFAULT.chunk_bytes;
 /// The chunks in flight, the one that is being filled, and the data that waits to be hashed.
 pub(crate) const TRANSFER_BYTES: u64 = (WINDOW_CHUNKS as u64 + 3) * CHUNK_BYTES;
-const MEMORY_TIMEOUT: Duration = Duration::from_secs(20);
+pub(crate) const MEMORY_TIMEOUT: Duration = Duration::from_secs(20);

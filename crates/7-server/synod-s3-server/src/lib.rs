@@ -5,6 +5,7 @@ mod browsers;
 mod call;
 mod console;
 mod expiration;
+mod file_sink;
 mod first_buckets;
 mod hashing;
 mod health;

@@ -188,6 +188,7 @@ impl S3Server {
             request,
             objects,
             memory,
+            data_directory: self.access.data_directory(),
             signer,
             request_id: id.to_owned(),
             scheme: self.scheme,

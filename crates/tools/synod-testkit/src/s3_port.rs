@@ -26,13 +26,18 @@ pub struct S3Cluster {
 impl S3Cluster {
     /// Starts the nodes without authentication, and waits until all serve.
     pub fn start(count: u16, has_tls: bool) -> S3Cluster {
+        S3Cluster::start_with(count, has_tls, &[])
+    }
+
+    /// Like [`S3Cluster::start`], with further flags for each node.
+    pub fn start_with(count: u16, has_tls: bool, flags: &[&str]) -> S3Cluster {
         let (ports, home) = (Ports::claim(count), TempDir::new().expect("a folder can be made"));
         let authority = Authority::new("authority", home.path());
         let own = authority.sign("node", &["127.0.0.1"]);
         let tls = ["--cert", &own.certificate, "--key", &own.key];
         let cluster = Cluster::start_adjusted(
             count.into(),
-            if has_tls { &tls } else { &[] },
+            &[if has_tls { &tls[..] } else { &[] }, flags].concat(),
             |number, node| {
                 node.arguments.extend(["--listen-s3".to_owned(), ports.address(number as u16)]);
             },

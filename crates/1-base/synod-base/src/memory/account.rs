@@ -47,6 +47,15 @@ impl MemoryBudget {
         }
     }
 
+    /// Records a change in the memory that waits for this account's client.
+    pub(super) fn on_held_changed(&self, from_bytes: usize, to_bytes: usize) {
+        if let Some(account) = &self.account {
+            account
+                .held_bytes
+                .fetch_add((to_bytes as u64).wrapping_sub(from_bytes as u64), Relaxed);
+        }
+    }
+
     /// Returns when this account's connection must be closed; never for a handle that is not an account.
     pub async fn evicted(&self) {
         let Some(account) = &self.account else { return pending().await };

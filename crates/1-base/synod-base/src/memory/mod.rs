@@ -2,11 +2,13 @@
 
 mod account;
 mod budget;
+mod intake;
 mod pool;
 mod reservation;
 #[cfg(test)]
 mod tests;
 
 pub use budget::{MemoryBudget, MemoryGauge, MemoryUse};
+pub use intake::Intake;
 pub use pool::{LARGE_BYTES, SMALL_BYTES};
 pub use reservation::{MemoryExhausted, Reservation, Reserve};

@@ -20,6 +20,8 @@ pub(super) struct Pool {
     used_bytes: AtomicU64,
     /// The part of `used_bytes` by which single reservations exceed half of the limit.
     excess_bytes: AtomicU64,
+    /// The part of `used_bytes` that intakes have taken without waiting. Its holders may wait for more.
+    allowance_bytes: AtomicU64,
     /// The length of `queue`.
     waiting: AtomicUsize,
     /// The wanted bytes by ticket. A ticket that is no longer here has its memory.
@@ -45,6 +47,20 @@ impl Pool {
     /// Takes memory if it is free and nobody waits.
     pub fn try_take(&self, bytes: u64) -> bool {
         self.waiting() == 0 && self.take_if_free(bytes)
+    }
+
+    /// Counts memory in the allowance if that has room, whether or not others wait. The caller then takes it.
+    pub fn try_add_to_allowance(&self, bytes: u64, is_small: bool) -> bool {
+        let is_open = self.capped_bytes() <= self.limit_bytes + self.limit_bytes / 4;
+        let add = |own: u64| {
+            Some(own + bytes).filter(|sum| is_small || (is_open && *sum <= self.limit_bytes / 2))
+        };
+        self.allowance_bytes.fetch_update(SeqCst, SeqCst, add).is_ok()
+    }
+
+    /// The caller then releases the memory.
+    pub fn remove_from_allowance(&self, bytes: u64) {
+        self.allowance_bytes.fetch_sub(bytes, SeqCst);
     }
 
     pub fn release(&self, bytes: u64) {
@@ -121,6 +137,8 @@ impl Pool {
             true => self.limit_bytes - bytes + self.excess_bytes.load(SeqCst),
             false => self.limit_bytes - self.limit_bytes / 2,
         };
+        // The allowance may all be held by waiters, so the queue must move without any of it being returned.
+        let most_used = most_used.max(self.allowance_bytes.load(SeqCst) + self.limit_bytes / 4);
         let mut used = self.used_bytes();
         while used <= most_used {
             match self.used_bytes.compare_exchange_weak(used, used + bytes, SeqCst, SeqCst) {

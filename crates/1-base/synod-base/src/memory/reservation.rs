@@ -1,7 +1,8 @@
 //! [`Reservation`]: a part of the connections' share, which is returned when it is dropped.
 //!
 //! To avoid deadlock, a task must not wait for a reservation while it holds one that only its own progress
-//! frees. Such a task uses `try_resize` or `resize` instead.
+//! frees. Such a task uses `try_resize` or `resize` instead. A message that is still arriving is counted by
+//! an `Intake` (`intake.rs`).
 
 use std::pin::Pin;
 use std::sync::atomic::Ordering::Relaxed;
@@ -147,6 +148,13 @@ impl Reservation {
         part
     }
 
+    /// Takes over the memory of another reservation of the same budget.
+    pub(super) fn merge(&mut self, mut other: Reservation) {
+        let bytes = self.bytes + other.bytes;
+        other.record(0);
+        self.record(bytes);
+    }
+
     /// False while the node works on the data: a client is not evicted for the node's slowness.
     #[inline]
     pub fn set_waits_for_client(&mut self, waits: bool) {
@@ -169,10 +177,9 @@ impl Reservation {
 
     /// Notes a size that the pool has already counted.
     fn record(&mut self, bytes: usize) {
-        let (from, to) = (self.bytes as u64, bytes as u64);
-        self.budget.pool().on_resized(from, to);
-        if let Some(account) = self.budget.account.as_ref().filter(|_| self.waits_for_client) {
-            account.held_bytes.fetch_add(to.wrapping_sub(from), Relaxed);
+        self.budget.pool().on_resized(self.bytes as u64, bytes as u64);
+        if self.waits_for_client {
+            self.budget.on_held_changed(self.bytes, bytes);
         }
         self.bytes = bytes;
     }

@@ -105,3 +105,49 @@ fn only_a_client_that_hardly_moves_is_evicted_and_only_when_others_wait() {
     assert!(poll(&mut waiter).is_none());
     assert_eq!(after_ten_seconds(), [true, false, false, false]);
 }
+
+/// Whether the message may go on.
+fn arrive(message: &mut (Intake, Option<Reserve>), bytes: usize, total_bytes: usize) -> bool {
+    let context = &mut Context::from_waker(Waker::noop());
+    message.0.poll_grow(context, bytes, total_bytes, &mut message.1).is_ready()
+}
+
+#[test]
+fn a_message_costs_what_has_arrived_even_while_others_wait() {
+    let (budget, account) = (budget(), budget().new_account());
+    let _held = [7, 8].map(|size| budget.charge(size * MB));
+    let mut waiter = budget.reserve(8 * MB);
+    assert!(poll(&mut waiter).is_none());
+    let mut messages = [(); 50].map(|()| (budget.intake(), None));
+    assert!(messages.iter_mut().all(|message| arrive(message, MB / 10, 100 * MB)));
+    assert_eq!(budget.used_bytes(MemoryUse::Connections), 20_000_000);
+
+    // Beyond the allowance the rest is reserved, but the client is still judged by what it has sent.
+    let mut message = (account.intake(), None);
+    assert!(arrive(&mut message, 11 * MB, 100 * MB));
+    assert_eq!((message.0.bytes(), account.account_bytes()), (100 * MB, 11_000_000));
+    drop(message);
+    assert_eq!((account.account_bytes(), account.free_bytes()), (0, 20 * MB));
+}
+
+#[test]
+fn messages_that_together_exceed_the_share_all_complete_in_bounded_memory() {
+    for total_bytes in [MB, 9 * MB, 11 * MB, 50 * MB] {
+        let budget = budget();
+        let _never_freed = budget.charge(4 * MB);
+        let mut messages = Vec::from_iter((0..40).map(|_| ((budget.intake(), None), 0)));
+        while !messages.is_empty() {
+            let mut has_moved = false;
+            messages.retain_mut(|(message, bytes)| {
+                if arrive(message, *bytes + MB / 10, total_bytes) {
+                    (*bytes, has_moved) = (*bytes + MB / 10, true);
+                }
+                *bytes < total_bytes
+            });
+            assert!(has_moved, "messages of {total_bytes} bytes wait for each other");
+            let used = budget.used_bytes(MemoryUse::Connections) as usize;
+            assert!(used <= 26 * MB + total_bytes, "{used} bytes for messages of {total_bytes}");
+        }
+        assert_eq!(budget.free_bytes(), 16 * MB);
+    }
+}

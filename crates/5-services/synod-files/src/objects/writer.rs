@@ -1,6 +1,8 @@
 //! [`Writer`]: writes an object or a part. It opens an upload only for bytes that do not fit in the index, so
 //! a small object takes one commit.
 
+use bytes::Bytes;
+
 use super::client::new_file;
 use super::{Applied, Attributes, Contents, Expect, Object, ObjectChange, Objects, Part};
 use crate::{Chunk, ContentId, FileError, Upload, Version};
@@ -28,26 +30,54 @@ impl Writer {
 
     /// Appends bytes. If the future is dropped, the writer is aborted.
     pub async fn write(&mut self, bytes: &[u8]) -> Result<(), FileError> {
+        self.prepare_for(self.size_bytes + bytes.len() as u64).await?;
         self.size_bytes += bytes.len() as u64;
-        let files = &self.objects.files;
-        let mut upload = match std::mem::replace(&mut self.state, State::Ended) {
-            State::Buffering(mut buffer) if files.layout().is_inline(self.size_bytes) => {
+        self.state = match std::mem::replace(&mut self.state, State::Ended) {
+            State::Buffering(mut buffer) => {
                 buffer.extend_from_slice(bytes);
-                self.state = State::Buffering(buffer);
-                return Ok(());
+                State::Buffering(buffer)
             }
-            State::Buffering(buffer) => {
-                let new = self.objects.change(ObjectChange::Begin(self.path.clone())).await?;
-                let version = Version { path: self.path.clone(), id: new.id };
-                let mut upload = Upload::new(files.clone(), version, new.layout);
-                upload.write(&buffer).await?;
-                upload
+            State::Uploading(mut upload) => {
+                upload.write(bytes).await?;
+                State::Uploading(upload)
             }
-            State::Uploading(upload) => upload,
             State::Ended => return Err(FileError::UploadClosed),
         };
-        upload.write(bytes).await?;
-        self.state = State::Uploading(upload);
+        Ok(())
+    }
+
+    /// Like [`Writer::write`], but does not copy a whole chunk, and drops it once it is stored.
+    #[doc(hidden)]
+    pub async fn write_chunk(&mut self, bytes: Bytes) -> Result<(), FileError> {
+        match std::mem::replace(&mut self.state, State::Ended) {
+            State::Uploading(mut upload) => {
+                self.size_bytes += bytes.len() as u64;
+                upload.write_chunk(bytes).await?;
+                self.state = State::Uploading(upload);
+                Ok(())
+            }
+            other => {
+                self.state = other;
+                self.write(&bytes).await
+            }
+        }
+    }
+
+    /// Opens the upload if an object of at least this size needs one, so that a refusal comes early.
+    #[doc(hidden)]
+    pub async fn prepare_for(&mut self, size_bytes: u64) -> Result<(), FileError> {
+        let files = &self.objects.files;
+        if let State::Buffering(buffer) = &mut self.state
+            && !files.layout().is_inline(size_bytes)
+        {
+            let buffer = std::mem::take(buffer);
+            self.state = State::Ended;
+            let new = self.objects.change(ObjectChange::Begin(self.path.clone())).await?;
+            let version = Version { path: self.path.clone(), id: new.id };
+            let mut upload = Upload::new(files.clone(), version, new.layout);
+            upload.write(&buffer).await?;
+            self.state = State::Uploading(upload);
+        }
         Ok(())
     }
 

@@ -1,17 +1,17 @@
 //! [`BufferMemory`]: what a connection's buffers hold of the node's memory budget.
 //!
-//! Small buffers are not counted. A connection waits only while it holds nothing, so waits cannot deadlock.
-//! Buffers that grow after that are counted regardless, and close the connection far above the limit.
+//! Small buffers are not counted, and a command counts as it arrives. A connection waits only while it has no
+//! output, and once per command, so waits cannot deadlock. Buffers that grow after that are counted
+//! regardless, and close the connection far above the limit.
 
 use std::io;
-use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use synod_base::MemoryBudget;
-use synod_base::memory::{LARGE_BYTES, Reservation, Reserve};
+use synod_base::memory::{Intake, LARGE_BYTES, Reservation, Reserve};
 
 pub(super) struct BufferMemory {
-    input: Reservation,
+    input: Intake,
     output: Reservation,
     /// What the session keeps of an incomplete command and of an open transaction.
     pub parsed_bytes: usize,
@@ -23,7 +23,7 @@ pub(super) struct BufferMemory {
 
 impl BufferMemory {
     pub fn new(account: &MemoryBudget) -> Self {
-        let (input, output) = (account.charge(0), account.charge(0));
+        let (input, output) = (account.intake(), account.charge(0));
         BufferMemory { input, output, parsed_bytes: 0, awaited_bytes: 0, queued_bytes: 0 }
     }
 
@@ -43,7 +43,7 @@ impl BufferMemory {
     /// Makes the next large command wait behind those of other connections.
     pub fn on_commands_done(&mut self, input_bytes: usize) {
         if self.parsed_bytes + input_bytes <= MAX_WAITING_BYTES {
-            self.input.resize(0);
+            self.input.shrink_to(0);
         }
     }
 
@@ -54,21 +54,24 @@ impl BufferMemory {
         input_bytes: usize,
         waiting: &mut Option<Reserve>,
     ) -> Poll<io::Result<usize>> {
-        let bytes = counted(self.parsed_bytes + input_bytes.max(self.awaited_bytes));
-        let holds_nothing = self.input.bytes() + self.output.bytes() == 0
-            && self.parsed_bytes + input_bytes <= MAX_WAITING_BYTES;
-        if bytes > 0 && holds_nothing {
-            let reserve = waiting.get_or_insert_with(|| self.account().reserve(bytes));
-            self.input = ready!(Pin::new(reserve).poll(context));
-            *waiting = None;
+        let bytes = counted(self.parsed_bytes + input_bytes);
+        let total_bytes = counted(self.parsed_bytes + input_bytes.max(self.awaited_bytes));
+        self.input.shrink_to(if bytes > 0 { total_bytes } else { 0 });
+        if bytes > 0 && self.input.may_wait() && self.output.bytes() == 0 {
+            ready!(self.input.poll_grow(context, bytes, total_bytes, waiting));
+        } else if bytes > 0 {
+            check_growth(self.account(), self.input.bytes(), bytes)?;
+            self.input.grow_regardless(bytes);
         }
-        resize(&mut self.input, bytes)?;
-        Poll::Ready(Ok(self.awaited_bytes.saturating_sub(input_bytes) + READ_AHEAD_BYTES))
+        Poll::Ready(Ok(self.input.bytes().saturating_sub(bytes) + READ_AHEAD_BYTES))
     }
 
     /// Counts the output that the socket has not taken.
     pub fn count_output(&mut self, output_bytes: usize) -> io::Result<()> {
-        resize(&mut self.output, counted(output_bytes + self.queued_bytes))
+        let bytes = counted(output_bytes + self.queued_bytes);
+        check_growth(self.account(), self.output.bytes(), bytes)?;
+        self.output.resize(bytes);
+        Ok(())
     }
 
     /// Whether there is memory for this much output. With `is_granted`, there always is.
@@ -84,16 +87,15 @@ fn counted(bytes: usize) -> usize {
     if bytes > LARGE_BYTES { bytes } else { 0 }
 }
 
-fn resize(reservation: &mut Reservation, bytes: usize) -> io::Result<()> {
-    if bytes > reservation.bytes() && reservation.budget().is_above_percent(CLOSE_ABOVE_PERCENT) {
-        reservation.budget().note_eviction();
+fn check_growth(account: &MemoryBudget, from_bytes: usize, to_bytes: usize) -> io::Result<()> {
+    if to_bytes > from_bytes && account.is_above_percent(CLOSE_ABOVE_PERCENT) {
+        account.note_eviction();
         return Err(io::ErrorKind::OutOfMemory.into());
     }
-    reservation.resize(bytes);
     Ok(())
 }
 
-/// How far one read goes beyond the argument that is awaited.
+/// How far one read goes beyond what is counted.
 const READ_AHEAD_BYTES: usize = 128 * 1024;
 /// The uncounted input of a connection that waits.
 const MAX_WAITING_BYTES: usize = LARGE_BYTES + READ_AHEAD_BYTES;

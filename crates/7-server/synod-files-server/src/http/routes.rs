@@ -1,5 +1,6 @@
 //! Identifies the sender, decodes the path, and dispatches by method.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,6 +34,7 @@ pub(super) struct FileRequest {
     pub headers: HeaderMap,
     /// The connection's account.
     pub memory: MemoryBudget,
+    pub data_directory: Arc<Path>,
 }
 
 pub(crate) fn routes() -> Router<Arc<FilesServer>> {
@@ -59,6 +61,7 @@ async fn dispatch(server: Arc<FilesServer>, request: Request) -> Result<Response
     let memory = memory.map_or_else(|| server.node.memory().clone(), RequestMemory::into_account);
     let is_http2 = request.version() == Version::HTTP_2;
     let (who, body) = server.guard.identify(request).await?;
+    let data_directory = server.data_directory.clone();
     let sender = Authorized { server, who };
     if !sender.is_admitted() {
         return Err(ObjectError::new(StatusCode::UNAUTHORIZED, "send a user name and password"));
@@ -66,7 +69,8 @@ async fn dispatch(server: Arc<FilesServer>, request: Request) -> Result<Response
     let path = percent_decode_str(uri.path().strip_prefix(ROOT).unwrap_or_default()).decode_utf8();
     let path = path.map_err(|_| invalid("a path must be UTF-8"))?.into_owned();
     let is_directory = path.is_empty() || path.ends_with('/');
-    let request = FileRequest { files: Files::new(sender), path, is_http2, headers, memory };
+    let request =
+        FileRequest { files: Files::new(sender), path, is_http2, headers, memory, data_directory };
     match method {
         Method::PUT => upload::put(&request, body).await,
         Method::DELETE => delete(&request).await.map(|()| StatusCode::NO_CONTENT.into_response()),
@@ -97,11 +101,6 @@ impl FileRequest {
     pub async fn stat(&self) -> Result<FileInfo, ObjectError> {
         let file = self.files.stat(&self.path).await.map_err(failed)?;
         check_unchanged(&self.headers, &file).map(|()| file)
-    }
-
-    /// Waits for the memory with which a transfer starts.
-    pub async fn reserve(&self, bytes: usize) -> Result<Reservation, ObjectError> {
-        reserve(&self.memory, bytes).await.map_err(failed)
     }
 }
 
@@ -145,7 +144,7 @@ pub(super) fn invalid(why: impl Into<String>) -> ObjectError {
     ObjectError::new(StatusCode::BAD_REQUEST, why)
 }
 
-const MEMORY_TIMEOUT: Duration = Duration::from_mins(1);
+pub(super) const MEMORY_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// A client that sends nothing for this long loses its upload.
 pub(super) const STALL_TIMEOUT: Duration = Duration::from_mins(5);

@@ -1,6 +1,7 @@
 //! `PUT` of a file. A body that ends early or stalls aborts the upload.
 
 use std::hash::{BuildHasher, RandomState};
+use std::pin::pin;
 use std::time::Duration;
 
 use axum::body::{Body, BodyDataStream, HttpBody};
@@ -9,16 +10,19 @@ use axum::http::header::{CONTENT_RANGE, ETAG};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::TryStreamExt;
-use synod_base::memory::Reservation;
+use synod_base::memory::MemoryExhausted;
 use synod_files::objects::{Attributes, Expect, Writer};
-use synod_files::{Condition, FileError, FileInfo, Layout, Upload, WINDOW_CHUNKS};
+use synod_files::{Condition, FileError, FileInfo, Upload};
 use synod_protocol::json_response;
 use synod_protocol::objects::ObjectError;
-use tokio::time::timeout;
+use tokio::time::{timeout, timeout_at};
 
+use super::chunk_buffer::{BufferError, BufferOptions, ChunkBuffer};
 use super::conditions::{expectation, is_conditional_write, write_failed};
 use super::listing::describe;
-use super::routes::{FileRequest, STALL_TIMEOUT, etag, failed, invalid, out_of_memory};
+use super::routes::{
+    FileRequest, MEMORY_TIMEOUT, STALL_TIMEOUT, etag, failed, invalid, out_of_memory,
+};
 
 pub(super) async fn put(request: &FileRequest, body: Body) -> Result<Response, ObjectError> {
     let (declared_bytes, mut body) = (body.size_hint().exact(), body.into_data_stream());
@@ -37,13 +41,16 @@ async fn store(
     if request.header(CONTENT_RANGE).is_some() {
         return Err(invalid("a PUT must have the whole file, not a range"));
     }
-    let mut reserved = reserve(request, declared_bytes).await?;
-    reserved.set_waits_for_client(false);
+    let mut buffer = new_buffer(request, declared_bytes)?;
     let mut upload = Target::open(request).await?;
     let mut size_bytes = 0;
-    while let Some(bytes) = next(body, &mut reserved).await? {
+    while let Some(bytes) = next(body, &mut buffer).await? {
         size_bytes += bytes.len() as u64;
-        upload.write(&bytes).await.map_err(write_failed)?;
+        upload.prepare_for(size_bytes).await.map_err(write_failed)?;
+        let mut rest = &bytes[..];
+        while let Some(chunk) = buffer.fill(&mut rest).await.map_err(buffer_failed)? {
+            upload.write(chunk).await.map_err(write_failed)?;
+        }
     }
     // hyper reports some resets of an HTTP/2 stream as the end of its body.
     let has_ended = match declared_bytes {
@@ -53,6 +60,8 @@ async fn store(
     if !has_ended {
         return Err(invalid(INCOMPLETE));
     }
+    let (last, _reserved) = buffer.take().await.map_err(buffer_failed)?;
+    upload.write(last).await.map_err(write_failed)?;
     let file = upload.finish().await.map_err(write_failed)?;
     let described = json_response(Ok(describe(&file)));
     Ok((StatusCode::CREATED, [(ETAG, etag(&file))], described).into_response())
@@ -86,10 +95,17 @@ impl Target {
         Ok(Target::File(Box::new(files.create(path).await.map_err(failed)?), condition))
     }
 
-    async fn write(&mut self, bytes: &[u8]) -> Result<(), FileError> {
+    async fn prepare_for(&mut self, size_bytes: u64) -> Result<(), FileError> {
         match self {
-            Target::File(upload, _) => upload.write(bytes).await,
-            Target::Replacement(writer, ..) => writer.write(bytes).await,
+            Target::File(..) => Ok(()),
+            Target::Replacement(writer, ..) => writer.prepare_for(size_bytes).await,
+        }
+    }
+
+    async fn write(&mut self, chunk: Bytes) -> Result<(), FileError> {
+        match self {
+            Target::File(upload, _) => upload.write_chunk(chunk).await,
+            Target::Replacement(writer, ..) => writer.write_chunk(chunk).await,
         }
     }
 
@@ -103,30 +119,35 @@ impl Target {
     }
 }
 
-/// For the chunks on their way to the partitions, and the one that is being filled.
-async fn reserve(
+fn new_buffer(
     request: &FileRequest,
     declared_bytes: Option<u64>,
-) -> Result<Reservation, ObjectError> {
-    let most_bytes = (WINDOW_CHUNKS as u64 + 1) * Layout::DEFAULT.chunk_bytes;
-    let bytes = declared_bytes.unwrap_or(u64::MAX).min(most_bytes) as usize;
-    if !request.is_http2 {
-        return request.reserve(bytes).await;
-    }
-    // A stream that waited unread would block the others of its connection.
-    request.memory.admit(|| bytes).map_err(out_of_memory)?;
-    Ok(request.memory.charge(bytes))
+) -> Result<ChunkBuffer, ObjectError> {
+    let (directory, is_http2) = (request.data_directory.clone(), request.is_http2);
+    let options = BufferOptions { directory, is_http2, memory_timeout: MEMORY_TIMEOUT };
+    ChunkBuffer::new(&request.memory, declared_bytes, options).map_err(buffer_failed)
 }
 
 async fn next(
     body: &mut BodyDataStream,
-    reserved: &mut Reservation,
+    buffer: &mut ChunkBuffer,
 ) -> Result<Option<Bytes>, ObjectError> {
-    reserved.set_waits_for_client(true);
-    let next = timeout(STALL_TIMEOUT, body.try_next()).await;
-    reserved.set_waits_for_client(false);
+    let mut next = pin!(timeout(STALL_TIMEOUT, body.try_next()));
+    let next = loop {
+        match timeout_at(buffer.deadline(), &mut next).await {
+            Ok(next) => break next,
+            Err(_) => buffer.on_deadline().await.map_err(buffer_failed)?,
+        }
+    };
     let next = next.map_err(|_| ObjectError::new(StatusCode::REQUEST_TIMEOUT, INCOMPLETE))?;
     next.map_err(|_| invalid(INCOMPLETE))
+}
+
+fn buffer_failed(error: BufferError) -> ObjectError {
+    match error {
+        BufferError::OutOfMemory => out_of_memory(MemoryExhausted),
+        BufferError::Disk(error) => failed(error),
+    }
 }
 
 /// Closing a connection with unread data would reset it, and the client might never see the error.

@@ -16,6 +16,7 @@ use tokio::task::{JoinError, JoinHandle, spawn_blocking};
 use tokio::time::timeout;
 
 use super::limits::{MAX_BUFFER_BYTES, MAX_BUFFER_FILES_BYTES};
+use super::memory::BodyMemory;
 use super::prefetch::Prefetched;
 use super::rejection::Rejection;
 use crate::state::State;
@@ -32,6 +33,7 @@ impl BufferFile {
     /// Drops the trailers, which a request with a length cannot have.
     pub async fn fill(
         mut body: Prefetched<impl Body<Data = Bytes, Error = Rejection> + Unpin>,
+        memory: &mut Option<BodyMemory>,
         route: &Route,
         state: &Arc<State>,
     ) -> Result<Self, Rejection> {
@@ -39,8 +41,14 @@ impl BufferFile {
         let mut buffer =
             BufferFile { file, state: state.clone(), size_bytes: 0, read_bytes: 0, reading: None };
         loop {
-            let next =
-                timeout(route.response_timeout(false), poll_fn(|context| body.poll_frame(context)));
+            let next = poll_fn(|context| {
+                let polled = body.poll_frame(context);
+                if let Some(memory) = memory {
+                    memory.on_poll(&polled);
+                }
+                polled
+            });
+            let next = timeout(route.response_timeout(false), next);
             let frame = next.await.map_err(|_| Rejection::SlowRequest)?.transpose()?;
             let Some(Ok(data)) = frame.map(Frame::into_data) else { return Ok(buffer) };
             let (file, offset, length) =

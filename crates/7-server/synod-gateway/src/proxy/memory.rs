@@ -1,7 +1,8 @@
 //! Counts the buffers of large bodies in the node's memory budget.
 //!
 //! The buffers are inside hyper and h2, so a body is charged what they can hold. The charge ends while its
-//! sender has nothing more, so idle streams cost nothing. At the limit, new large bodies are refused.
+//! sender has nothing more, so idle streams cost nothing, and a slow upload only the bytes that the gateway
+//! has kept of it. At the limit, new large bodies are refused.
 
 use std::task::Poll;
 
@@ -53,6 +54,12 @@ impl BodyMemory {
             return Err(Rejection::OutOfMemory);
         }
         Ok(())
+    }
+
+    /// For a body whose start is read ahead. It may still be refused, since no service has seen it.
+    pub fn on_fill(&mut self, is_pending: bool, kept_bytes: usize) -> Result<(), Rejection> {
+        self.reservation.resize(if is_pending { kept_bytes } else { self.max_bytes });
+        self.check_limit()
     }
 
     /// After a frame, the next poll comes only when the receiver has room.

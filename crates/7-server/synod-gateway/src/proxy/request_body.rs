@@ -64,13 +64,13 @@ impl RequestBody {
             false => poll_fn(|context| Poll::Ready(body.poll_fill(context))).await,
         };
         let budget = exchange.client.state.memory.as_ref().filter(|_| !body.is_complete());
-        let memory = BodyMemory::charge(budget, length, version);
+        let mut memory = BodyMemory::charge(budget, length, version);
         memory.as_ref().map_or(Ok(()), BodyMemory::check_limit)?;
         // The body of an upgrade must be written before the service's `101` starts the tunnel.
         let is_streamed = exchange.is_grpc || route.stream_requests && !outgoing.is_upgrade;
         if filled?.is_pending() && !is_streamed {
-            fill(&mut body, exchange.started + exchange.client.state.options.header_timeout)
-                .await?;
+            let deadline = exchange.started + exchange.client.state.options.header_timeout;
+            fill(&mut body, &mut memory, deadline).await?;
         }
         if body.data.len() as u64 > route.max_body_bytes {
             return Err(Rejection::BodyTooLarge);
@@ -79,7 +79,8 @@ impl RequestBody {
             return Ok(RequestBody::Complete(body.data));
         }
         if route.buffer_requests && !exchange.is_grpc {
-            let file = Box::pin(BufferFile::fill(body, route, &exchange.client.state)).await?;
+            let state = &exchange.client.state;
+            let file = Box::pin(BufferFile::fill(body, &mut memory, route, state)).await?;
             let length = Some(file.size_bytes());
             return Ok(Self::streaming(Prefetched::new(file), length, memory, u64::MAX));
         }
@@ -126,11 +127,22 @@ impl RequestBody {
 }
 
 /// Each byte extends the deadline a little, which amounts to a minimum rate.
-async fn fill(body: &mut Prefetched<ClientBody>, deadline: Instant) -> Result<(), Rejection> {
+async fn fill(
+    body: &mut Prefetched<ClientBody>,
+    memory: &mut Option<BodyMemory>,
+    deadline: Instant,
+) -> Result<(), Rejection> {
     loop {
         let received = body.data.len();
         let deadline = deadline + TIME_PER_BYTE * received as u32;
-        match timeout_at(deadline, poll_fn(|context| body.poll_fill(context))).await {
+        let filling = poll_fn(|context| {
+            let filled = body.poll_fill(context);
+            if let Some(memory) = memory.as_mut().filter(|_| !body.is_complete()) {
+                memory.on_fill(filled.is_pending(), body.data.len())?;
+            }
+            filled
+        });
+        match timeout_at(deadline, filling).await {
             Ok(filled) => return filled,
             Err(_) if body.data.len() == received => return Err(Rejection::SlowRequest),
             Err(_) => {}

@@ -99,7 +99,7 @@ impl Source {
             call.memory.reserve(2 * self.size_bytes.min(TRANSFER_BYTES) as usize).await;
         reserved.set_waits_for_client(false);
         let mut writer = call.objects.writer(&call.request.path());
-        let mut hashing = Hashing::new(Verifier::for_copy(algorithm));
+        let mut hashing = Hashing::new(Verifier::for_copy(algorithm), &call.memory);
         while let Some(data) = self.download.next().await.map_err(unavailable)? {
             hashing.push(Piece::Data(data.clone())).await?;
             writer.write(&data).await.map_err(transfer_failed)?;

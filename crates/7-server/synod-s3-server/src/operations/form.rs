@@ -15,9 +15,9 @@ use synod_s3::{Code, Digests, Form, FormReader, Piece, Request, Result, Verifier
 use tokio::time::timeout;
 
 use super::put::{attributes, stored};
-use crate::body::{INCOMPLETE, RequestBody};
-use crate::call::{Call, TRANSFER_BYTES, out_of_memory};
-use crate::hashing::Hashing;
+use crate::body::{INCOMPLETE, RequestBody, resize};
+use crate::call::Call;
+use crate::file_sink::FileSink;
 use crate::responses::{document, empty, set_header, transfer_failed};
 
 /// A form that has been read up to its file.
@@ -25,7 +25,6 @@ pub(crate) struct FormUpload {
     pub form: Form,
     reader: FormReader,
     sizes: RangeInclusive<u64>,
-    memory_bytes: u64,
     bucket_url: String,
 }
 
@@ -38,24 +37,23 @@ impl FormUpload {
         memory: &MemoryBudget,
     ) -> Result<Box<Self>> {
         let mut reader = FormReader::new(request)?;
-        memory.admit(|| FIELD_MEMORY_BYTES).map_err(|_| out_of_memory())?;
-        let mut reserved = memory.charge(FIELD_MEMORY_BYTES);
+        let mut reserved = memory.charge(0);
         let fields = async {
-            while let Some(input) = body.next(&mut reserved).await? {
+            while let Some(input) = body.next_counted(&mut reserved).await? {
                 if let Some(form) = reader.fields(&input)? {
                     return Ok(form);
                 }
+                let bytes = reserved.bytes() + input.len();
+                resize(&mut reserved, bytes)?;
             }
             Err(Code::MalformedPOSTRequest.because("the form ends before its file"))
         };
         let form = timeout(FIELDS_TIMEOUT, fields).await;
         let form = form.map_err(|_| Code::RequestTimeout.because(INCOMPLETE))??;
-        let length = request.header("content-length").and_then(|text| text.parse::<u64>().ok());
         Ok(Box::new(FormUpload {
             form,
             reader,
             sizes: 0..=0,
-            memory_bytes: length.unwrap_or(u64::MAX).saturating_mul(2).min(TRANSFER_BYTES),
             bucket_url: request.url(scheme).trim_end_matches('/').into(),
         }))
     }
@@ -72,8 +70,8 @@ impl FormUpload {
         body: &mut RequestBody,
         writer: &mut Writer,
     ) -> Result<(Digests, Reservation)> {
-        let mut hashing = Hashing::new(Verifier::new(&call.request, None, None)?);
-        let mut reserved = body.reserve(call, self.memory_bytes).await?;
+        let verifier = Verifier::new(&call.request, None, None)?;
+        let mut sink = FileSink::new(call, body, writer, verifier)?;
         let (min, max) = (*self.sizes.start(), *self.sizes.end());
         let limits = || format!("the form's policy allows files of {min} to {max} bytes");
         let (mut input, mut size_bytes) = (Bytes::new(), 0);
@@ -83,18 +81,17 @@ impl FormUpload {
             if size_bytes > max {
                 return Err(Code::EntityTooLarge.because(limits()));
             }
-            writer.write(&data).await.map_err(transfer_failed)?;
-            hashing.push(Piece::Data(data)).await?;
+            sink.push(Piece::Data(data)).await?;
             if self.reader.is_complete() {
                 break;
             }
-            let next = body.next(&mut reserved).await?;
+            let next = sink.next(body).await?;
             input = next.ok_or_else(|| Code::IncompleteBody.because(INCOMPLETE))?;
         }
         if size_bytes < min {
             return Err(Code::EntityTooSmall.because(limits()));
         }
-        Ok((hashing.finish().await?, reserved))
+        sink.finish().await
     }
 
     fn response(&self, request: &Request, etag: &str) -> Response {
@@ -125,5 +122,4 @@ pub(super) async fn upload(mut call: Call, body: &mut RequestBody) -> Result<Res
     Ok((stored(&digests), upload.response(&call.request, &digests.etag)).into_response())
 }
 
-const FIELD_MEMORY_BYTES: usize = 128 * 1024;
 const FIELDS_TIMEOUT: Duration = Duration::from_secs(60);

@@ -1,5 +1,7 @@
 //! Downloads and uploads of files.
 
+use std::io::Read;
+
 use super::*;
 
 #[test]
@@ -11,8 +13,18 @@ fn stalled_transfers_stay_within_the_budget_and_others_complete() {
     let head = format!("{path} HTTP/1.1\r\nHost: {address}\r\n");
     check_stalled_clients(node, &address, format!("GET {head}\r\n").as_bytes());
 
-    let upload = format!("PUT {head}Content-Length: 100000000\r\n\r\nstart");
-    let _uploads = [(); 8].map(|()| stalled_client(&address, upload.as_bytes()));
-    wait_for("a full share", TIMEOUT, || (metric(node, "synod_memory_waiting") > 0).then_some(()));
+    // Together they are larger than the share, and they give up their memory without being disconnected.
+    let upload = format!("PUT {head}Content-Length: 1000001\r\n\r\n{}", &contents[..1_000_000]);
+    let uploads = [(); 40].map(|()| {
+        let mut stream = TcpStream::connect(&address).unwrap();
+        stream.write_all(upload.as_bytes()).unwrap();
+        stream
+    });
+    wait_for("the memory to be freed", TIMEOUT, || (metric(node, USED) < 1 << 20).then_some(()));
     assert!(http::send(&address, "GET", path, "") == Some((200, contents)));
+    for mut stream in uploads {
+        let mut status = [0; 12];
+        stream.write_all(b"!").and_then(|()| stream.read_exact(&mut status)).unwrap();
+        assert_eq!(&status, b"HTTP/1.1 201");
+    }
 }

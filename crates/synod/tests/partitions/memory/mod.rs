@@ -4,6 +4,7 @@ mod etcd;
 mod files;
 mod kafka;
 mod redis;
+mod slow_senders;
 
 use std::io::Write;
 use std::net::TcpStream;
