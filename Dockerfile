@@ -26,6 +26,8 @@ COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY --from=build /usr/share/doc/ca-certificates/copyright /usr/share/doc/ca-certificates/
 COPY --from=build /source/target/licenses /usr/share/doc/synod/
 COPY --from=build /source/target/release/synod /usr/local/bin/
+# For `server --config /etc/synod/development.toml`, which opens every protocol without TLS.
+COPY --chown=10001:10001 packaging/development.toml /etc/synod/
 RUN install -d -o 10001 -g 10001 -m 0700 /var/lib/synod
 # A number, so that Kubernetes can verify that it is not root.
 USER 10001:10001

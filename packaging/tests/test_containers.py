@@ -4,20 +4,27 @@ import json
 import os
 import re
 import signal
+import socket
+import sys
 import tomllib
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
 import boto3
-from engine import Engine, main, publish_new_build
+from engine import BASE_IMAGE, Engine, main, publish_new_build
 from manual import Shell, blocks, section
-from processes import NODE_VARIABLES, CommandFailed, get, run, wait_for
+from processes import NODE_VARIABLES, ROOT, CommandFailed, get, run, wait_for
 
 PAGE = "operations/containers.md"
-# The published ports of both Compose files.
+GUIDE = "guides/development.md"
+# The published ports of both clusters.
 CLIENT_PORTS = {"n1": 2379, "n2": 2389, "n3": 2399}
 REDIS_PORTS = {"n1": 6379, "n2": 6389, "n3": 6399}
 MIB = 1 << 20
+# No image with clients can be pulled, so a container gets this machine's programs.
+CLIENT_MOUNTS = [f"{path}:{path}:ro" for path in {"/usr", sys.prefix, sys.base_prefix, ROOT / "packaging/tests"}]
+STACK_CLIENT = [sys.executable, "-B", str(ROOT / "packaging/tests/stack_client.py")]
 
 
 def inspect(container: str) -> Any:
@@ -33,6 +40,18 @@ def is_healthy(container: str) -> bool:
             raise
         return False
     return True
+
+
+def stack_variables(host: str) -> list[str]:
+    return [
+        f"REDIS_URL=redis://{host}:6379",
+        f"KAFKA_BOOTSTRAP_SERVERS={host}:9092",
+        f"ETCD_ENDPOINTS=http://{host}:2379",
+        f"CONSUL_HTTP_ADDR={host}:8500",
+        f"AWS_ENDPOINT_URL=http://{host}:9000",
+        "AWS_ACCESS_KEY_ID=any",
+        "AWS_SECRET_ACCESS_KEY=any-secret",
+    ]
 
 
 class Containers(Engine):
@@ -104,6 +123,50 @@ class Containers(Engine):
         self.assertEqual(inspect(self.container("minio"))["State"]["ExitCode"], 0)
         self.compose("up --wait --force-recreate")
         self.assertEqual(s3.get_object(Bucket="uploads", Key="a")["Body"].read(), b"b")
+
+    def test_the_development_stack_replaces_the_services_of_a_compose_file(self) -> None:
+        heading = "Replace the services of a Compose file"
+        Path("../project").mkdir()
+        Path("../project/synod").symlink_to(Path.cwd())
+        os.chdir("../project")
+        Path("compose.yaml").write_text(blocks(GUIDE, heading, "yaml")[0])
+        app = {"image": BASE_IMAGE, "volumes": CLIENT_MOUNTS}
+        Path("compose.override.yaml").write_text(json.dumps({"services": {"app": app}}))
+        self.shell.run(blocks(GUIDE, heading, "sh")[0])
+        self.use_stack(self.container("synod"), ["docker", "compose", "run", "--rm", "--no-deps", "-T", "app"])
+
+        # Also without the variable for buckets.
+        self.compose("up --wait --force-recreate synod")
+        self.assertEqual(run("redis-cli", "get", "container"), "here\n")
+        self.assertEqual(get("http://127.0.0.1:9000/uploads/container"), "here")
+
+    def test_one_docker_run_serves_the_development_stack(self) -> None:
+        self.shell.run("docker build -t synod:0.5.0 .")
+        self.shell.run(blocks(GUIDE, "Without Compose", "sh")[0])
+        wait_for("health", is_healthy, "synod")
+        flags = [f"--volume={mount}" for mount in CLIENT_MOUNTS] + [f"--env={own}" for own in stack_variables("synod")]
+        self.use_stack("synod", ["docker", "run", "--rm", "--network=dev", *flags, BASE_IMAGE])
+
+    def use_stack(self, container: str, in_container: list[str]) -> None:
+        """Runs the clients on the host and in a second container at once."""
+        on_host = ["env", "-i", f"PATH={os.environ['PATH']}", *stack_variables("127.0.0.1")]
+        with ThreadPoolExecutor() as threads:
+            clients = [
+                threads.submit(run, *on_host, *STACK_CLIENT, "host", "container"),
+                threads.submit(run, *in_container, *STACK_CLIENT, "container", "host"),
+            ]
+            failures = [str(error) for client in clients if (error := client.exception())]
+        self.assertFalse(failures, "\n".join(failures))
+        self.assertIn("1 of 1 up", get("http://127.0.0.1:2379/"))
+
+        settings = inspect(container)["NetworkSettings"]
+        [network] = settings["Networks"].values()
+        published = [binding for bindings in settings["Ports"].values() for binding in bindings or []]
+        self.assertEqual({binding["HostIp"] for binding in published}, {"127.0.0.1"})
+        for binding in published:
+            # The gateway is another address of the test's host.
+            address = network["Gateway"], int(binding["HostPort"])
+            self.assertRaises(ConnectionRefusedError, socket.create_connection, address, 10)
 
     def test_the_default_cluster_survives_lost_containers_and_an_upgrade(self) -> None:
         self.shell.follow("Compose")

@@ -320,8 +320,10 @@ impl Command {
     /// Whether it serves, or runs tasks.
     fn opens_many_files(&self) -> bool {
         use Command::{Backup, Etcd, Gateway, Mesh, Minio, Server, Up};
+        // A command under `synod up` keeps the user's limit.
         self.only_runs_jobs()
-            || matches!(self, Up(_) | Server(_) | Etcd(_) | Minio(_))
+            || matches!(self, Up(up) if !up.has_command())
+            || matches!(self, Server(_) | Etcd(_) | Minio(_))
             || matches!(self, Backup(_) | Gateway(_) | Mesh(_))
     }
 }

@@ -35,6 +35,9 @@ pub struct ServerCommand {
     /// Skip the protocols' own ports if their addresses are in use
     #[arg(long, hide = true)]
     skip_taken_ports: bool,
+    /// Remove the data directory, which must be empty at the start, when the node has stopped
+    #[arg(long, hide = true)]
+    remove_data_at_exit: bool,
 }
 
 impl ServerCommand {
@@ -43,8 +46,24 @@ impl ServerCommand {
         if self.stop_with_stdin {
             stop_when_stdin_ends()?;
         }
+        if self.remove_data_at_exit {
+            return serve_temporary(builder);
+        }
         serve(builder, self.skip_taken_ports)
     }
+}
+
+fn serve_temporary(builder: Builder) -> Outcome {
+    let (options, extra) = builder.into_options()?;
+    let data = options.data.clone();
+    if std::fs::read_dir(&data)?.next().is_some() {
+        let why = format!("{} is not empty, so it cannot be temporary", data.display());
+        return Err(Failure::WrongUse(why));
+    }
+    let served = serve_with(options, extra, None, start_log, || {});
+    let removed = std::fs::remove_dir_all(&data);
+    served?;
+    removed.map_err(|error| Failure::Failed(format!("cannot remove {}: {error}", data.display())))
 }
 
 /// Runs a node in this thread until it is told to stop. Prints a line with the word `ready`.

@@ -42,5 +42,6 @@ mod tls_cluster;
 mod tls_version1;
 mod tutorial;
 mod up;
+mod up_command;
 mod users;
 mod wal_dir;

@@ -1,7 +1,7 @@
 //! Runs a program on a pseudo-terminal and captures what it displays.
 
 use std::fs::File;
-use std::io::Read;
+use std::io::{Read, Write};
 use std::os::fd::OwnedFd;
 use std::process::{Child, Command, ExitStatus, Stdio};
 
@@ -45,6 +45,11 @@ impl OnTerminal {
             let shown = String::from_utf8_lossy(&self.shown).into_owned();
             assert!(self.read(), "it has ended without {text:?}: {shown}");
         }
+    }
+
+    /// Types these keys. Ctrl-C sends a signal only to a program that has made this its controlling terminal.
+    pub fn type_keys(&mut self, keys: &str) {
+        self.terminal.write_all(keys.as_bytes()).expect("the terminal is open");
     }
 
     /// Takes what it shows next; `false` at its end.

@@ -5,10 +5,12 @@
 //! cluster goes on without it is the point.
 
 use std::borrow::Cow;
+use std::ffi::OsString;
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
+use synod::server::protocol::Settings;
 use synod_server::settings::S3_SECRET_KEY;
 use tokio::sync::mpsc;
 
@@ -168,10 +170,8 @@ impl Drop for Children {
 
 impl NodeProcess {
     fn start(node: &NodePlan, initial_cluster: &str) -> Result<Self, Failure> {
-        let program = std::env::current_exe()?;
         let data = node.data.to_string_lossy().into_owned();
         let arguments = [
-            "server",
             "--name",
             &node.name,
             "--data",
@@ -184,31 +184,16 @@ impl NodeProcess {
             initial_cluster,
             "--skip-taken-ports",
         ];
-        let mut more = synod_server::flags::arguments(&node.settings);
-        // Other users of the machine can read a process's arguments.
-        more.retain(|word| !word.as_encoded_bytes().starts_with(b"--s3-secret-key="));
-        let secret = S3_SECRET_KEY.untyped().env.zip(node.settings.value(&S3_SECRET_KEY));
-        let mut child = Command::new(&program)
-            .args(arguments)
-            .args(&more)
-            .envs(secret)
-            .arg("--stop-with-stdin")
-            // This process reports readiness, once all nodes are ready.
-            .env_remove(systemd::NOTIFY_SOCKET)
-            // The nodes share this terminal, so administrative changes are not printed by default.
-            .env("SYNOD_LOG", std::env::var_os("SYNOD_LOG").unwrap_or_else(|| "warn".into()))
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .map_err(|error| {
-                Failure::Failed(format!("cannot start {}: {error}", program.display()))
-            })?;
+        let (mut command, more) = server_command(&node.settings)?;
+        let mut child = command.args(arguments).args(&more).spawn().map_err(|error| {
+            Failure::Failed(format!("cannot start {}: {error}", command.get_program().display()))
+        })?;
         Ok(NodeProcess {
             name: node.name.clone(),
             client: node.client.clone(),
             stdin: child.stdin.take(),
             child,
-            command_line: ["synod"]
+            command_line: ["synod", "server"]
                 .into_iter()
                 .chain(arguments)
                 .map(Cow::Borrowed)
@@ -218,4 +203,23 @@ impl NodeProcess {
             ended: None,
         })
     }
+}
+
+/// `synod server` as a child that stops with this process, and the flags that give it these settings.
+pub fn server_command(settings: &Settings) -> std::io::Result<(Command, Vec<OsString>)> {
+    let mut flags = synod_server::flags::arguments(settings);
+    // Other users of the machine can read a process's arguments.
+    flags.retain(|word| !word.as_encoded_bytes().starts_with(b"--s3-secret-key="));
+    let secret = S3_SECRET_KEY.untyped().env.zip(settings.value(&S3_SECRET_KEY));
+    let mut command = Command::new(std::env::current_exe()?);
+    command
+        .args(["server", "--stop-with-stdin"])
+        .envs(secret)
+        // This process reports readiness, once all nodes are ready.
+        .env_remove(systemd::NOTIFY_SOCKET)
+        // The nodes share this terminal, so administrative changes are not printed by default.
+        .env("SYNOD_LOG", std::env::var_os("SYNOD_LOG").unwrap_or_else(|| "warn".into()))
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped());
+    Ok((command, flags))
 }

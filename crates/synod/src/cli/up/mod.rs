@@ -1,4 +1,5 @@
-//! `synod up`: a node in this process, or a cluster of processes on this machine.
+//! `synod up`: a node in this process, or a cluster of processes on this machine. With a command, it is a
+//! node for that command alone (`throwaway.rs`).
 //!
 //! What a data folder holds decides: a folder of one node is never started as a cluster of new ones,
 //! nor a cluster with fewer or more nodes than it has.
@@ -6,7 +7,11 @@
 mod children;
 mod layout;
 mod protocols;
+mod signal_relay;
+mod throwaway;
+mod variables;
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -27,11 +32,15 @@ const MAX_NODES: u16 = 9;
 /// Ports from one node to the next.
 const PORT_STEP: u16 = 10;
 
-/// Run a node or a whole cluster on this machine until Ctrl-C
+/// Run a node or a whole cluster on this machine until Ctrl-C, or a throwaway node for one command
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:
   synod up                             one node, clients at 127.0.0.1:2379, data in ./synod-data
-  synod up --nodes 3 --data ./three    three processes, clients at ports 2379, 2389 and 2399")]
+  synod up --nodes 3 --data ./three    three processes, clients at ports 2379, 2389 and 2399
+  synod up -- pytest                   a new node on free ports, until the command ends
+
+The command finds the node in REDIS_URL, KAFKA_BOOTSTRAP_SERVERS, AWS_ENDPOINT_URL, ETCD_ENDPOINTS
+and other variables; see docs/guides/development.md. Its exit code is passed on.")]
 pub struct Up {
     /// Number of nodes; node i uses client port P+10*(i-1) and the next port for peer traffic
     #[arg(long, value_name = "N", default_value_t = 1,
@@ -40,19 +49,32 @@ pub struct Up {
     /// Data directory
     #[arg(long, value_name = "DIR", default_value = DEFAULT_DATA)]
     data: PathBuf,
-    /// Client port of the first node
-    #[arg(long, value_name = "P", default_value_t = 2379,
+    /// Client port of the first node [default: 2379]
+    #[arg(long, value_name = "P",
         value_parser = clap::value_parser!(u16).range(1..=i64::from(HIGHEST_PORT)))]
-    client_port: u16,
+    client_port: Option<u16>,
     #[command(flatten)]
     protocols: UpProtocolFlags,
+    /// Command to run against a node with temporary data; ports that are not given are free ones
+    #[arg(last = true, value_name = "COMMAND", conflicts_with_all = ["nodes", "data"])]
+    command: Vec<OsString>,
 }
+
+const DEFAULT_CLIENT_PORT: u16 = 2379;
 
 /// So that the last node's peer port is a port.
 const HIGHEST_PORT: u16 = u16::MAX - 1 - PORT_STEP * (MAX_NODES - 1);
 
 impl Up {
+    pub fn has_command(&self) -> bool {
+        !self.command.is_empty()
+    }
+
     pub fn run(self) -> Outcome {
+        if self.has_command() {
+            let settings = self.protocols.with_free_ports();
+            return throwaway::run(&self.command, self.client_port.unwrap_or(0), &settings);
+        }
         layout::check(&self.data, self.nodes)?;
         if self.nodes == 1 {
             return self.run_single();
@@ -93,7 +115,7 @@ struct NodePlan {
 
 impl NodePlan {
     fn of(up: &Up, number: u16) -> NodePlan {
-        let client_port = up.client_port + PORT_STEP * (number - 1);
+        let client_port = up.client_port.unwrap_or(DEFAULT_CLIENT_PORT) + PORT_STEP * (number - 1);
         let name = layout::node_name(number);
         let peer = format!("127.0.0.1:{}", client_port + 1);
         let mut settings = up.protocols.of_node(number);
@@ -121,7 +143,7 @@ mod tests {
     fn nodes_stand_ten_ports_apart() {
         let mut protocols = UpProtocolFlags::default();
         protocols.settings.set(&MEMORY_BUDGET.untyped(), "3GiB").unwrap();
-        let up = Up { nodes: 3, data: "d".into(), client_port: 2379, protocols };
+        let up = Up { nodes: 3, data: "d".into(), client_port: None, protocols, command: vec![] };
         assert_eq!(up.node_memory_bytes(), 1 << 30);
         let plan = up.plan();
         let places: Vec<(&str, &str)> =

@@ -39,6 +39,13 @@ impl UpProtocolFlags {
         }
         settings
     }
+
+    /// For a single node that opens every port: the given one, or else a free one.
+    pub fn with_free_ports(&self) -> Settings {
+        let free = listeners().map(|(_, port)| (port.flag, 0));
+        let ports = free.chain(self.ports.clone()).collect();
+        UpProtocolFlags { ports, settings: self.settings.clone() }.of_node(1)
+    }
 }
 
 impl Args for UpProtocolFlags {
@@ -52,7 +59,11 @@ impl Args for UpProtocolFlags {
                 .help(port.help)
                 .value_parser(parser)
         });
-        let settings = shared().map(|it| flag(it).help(it.up_help.unwrap_or(it.help)));
+        let settings = shared().map(|it| {
+            let flag = flag(it).help(it.up_help.unwrap_or(it.help));
+            // The command's variables describe a node without TLS.
+            flag.conflicts_with_all(is_for_certificates(it).then_some("command"))
+        });
         command.args(ports).args(settings)
     }
 
@@ -88,7 +99,8 @@ fn shared() -> impl Iterator<Item = &'static Setting> {
     })
 }
 
-fn listeners() -> impl Iterator<Item = (&'static Listener, DefaultPort)> {
+/// The ports that `synod up` opens, beside the client and peer ports.
+pub fn listeners() -> impl Iterator<Item = (&'static Listener, DefaultPort)> {
     let all = PROTOCOLS.iter().flat_map(|protocol| protocol.listeners);
     all.filter_map(|listener| Some((listener, listener.default_port?)))
 }
