@@ -41,6 +41,7 @@ use crate::{
     cargo xtask bench sql --parts resharding --rows 1000000,10000000\n  \
     cargo xtask bench tasks --baseline-bin PATH      tasks in transactions, beside that binary\n  \
     cargo xtask bench files                          beside SeaweedFS; needs 12 GB of disk\n  \
+    cargo xtask bench files --parts slow-uploads     300 uploads at 50 KB/s, and a fast client\n  \
     cargo xtask bench storage                        gigabytes of data; needs 50 GB of disk\n  \
     cargo xtask bench gateway                        beside nginx and HAProxy\n  \
     cargo xtask bench backup --megabytes 1000        backup and restore of a table\n  \
@@ -109,6 +110,8 @@ enum Part {
     Continuous(continuous_backup::ContinuousOptions),
     /// Large and small files beside SeaweedFS, and a job on files beside one on a shared directory.
     Files(files::FileOptions),
+    /// The time of `synod up -- true`.
+    Throwaway,
     /// Gigabytes of keys, rows, records and files: speed, disk writes, memory, and coordination meanwhile.
     Storage(storage::StorageOptions),
 }
@@ -153,6 +156,7 @@ impl Part {
         parts.push(Part::Tasks(Parser::parse_from(["tasks"])));
         parts.push(Part::LargeCluster(Parser::parse_from(["large-cluster"])));
         parts.push(Part::SlowNode(Parser::parse_from(["slow-node"])));
+        parts.push(Part::Throwaway);
         parts.push(Part::Backup(Parser::parse_from(["backup"])));
         parts.push(Part::Incremental(Parser::parse_from(["incremental"])));
         parts.push(Part::Continuous(Parser::parse_from(["continuous"])));
@@ -178,6 +182,7 @@ impl Part {
             Part::Ceilings(options) => ("ceilings", crate::ceilings::run(options, synod, work)?),
             Part::Kafka(options) => ("kafka", kafka::run(options, synod, work)?),
             Part::Files(options) => ("files", files::run(options, synod, work)?),
+            Part::Throwaway => ("throwaway", crate::throwaway::run(synod, work)?),
             Part::Storage(options) => ("storage", storage::run(options, synod, work)?),
             Part::LargeCluster(options) => {
                 ("large_cluster", large_cluster::run(options, synod, work)?)

@@ -29,6 +29,7 @@ mod statistics;
 mod storage;
 mod table;
 mod targets;
+mod throwaway;
 mod work_dir;
 
 #[derive(Parser)]

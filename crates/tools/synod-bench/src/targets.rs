@@ -25,6 +25,9 @@ pub enum Target {
 /// `synod up` on an empty folder until it is ready, in milliseconds.
 pub const UP_MILLISECONDS: Target = Target::AtMost(200.0);
 
+/// `synod up -- true` until it has ended, in milliseconds.
+pub const UP_COMMAND_MILLISECONDS: Target = Target::Below(1000.0);
+
 /// Memory of a node that does nothing, in millions of bytes.
 pub const IDLE_MEGABYTES: Target = Target::Below(60.0);
 
@@ -87,6 +90,15 @@ pub const SMALL_OBJECTS: Target = Target::AtLeast(2.0);
 
 /// The same for the bytes of one large object.
 pub const LARGE_OBJECTS: Target = Target::AtLeast(1.0);
+
+/// Of 300 uploads at 50 KB/s.
+pub const SLOW_UPLOADS_FAILED: Target = Target::AtMost(0.0);
+
+/// The node's peak resident memory during them, which is its budget.
+pub const SLOW_UPLOADS_MEBIBYTES: Target = Target::AtMost(512.0);
+
+/// The rate of a fast client beside them, over its rate alone.
+pub const BESIDE_SLOW_UPLOADS: Target = Target::AtLeast(0.8);
 
 /// The time of an S3 request, over that with a tenth of the objects.
 pub const OBJECT_GROWTH: Target = Target::AtMost(1.5);

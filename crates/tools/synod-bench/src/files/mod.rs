@@ -5,6 +5,7 @@ pub mod http;
 mod job;
 mod large;
 mod s3;
+mod slow_uploads;
 mod small;
 pub mod store;
 
@@ -25,7 +26,7 @@ pub struct FileOptions {
         long,
         value_delimiter = ',',
         value_name = "PART,..",
-        default_value = "large,small,s3,growth,job"
+        default_value = "large,small,s3,slow-uploads,growth,job"
     )]
     parts: Vec<Part>,
     /// The sizes of the large files.
@@ -37,6 +38,9 @@ pub struct FileOptions {
     /// The number of objects in the part `growth`, which is compared with a tenth of it.
     #[arg(long, default_value_t = 1_000_000, value_parser = value_parser!(u32).range(20_000..))]
     objects: u32,
+    /// How long each upload of the part `slow-uploads` takes.
+    #[arg(long, default_value_t = 60, value_parser = value_parser!(u64).range(1..=200))]
+    upload_seconds: u64,
     /// The size of the job's input.
     #[arg(long, default_value_t = 1000, value_parser = value_parser!(u64).range(50..))]
     job_megabytes: u64,
@@ -56,6 +60,8 @@ enum Part {
     Small,
     /// Small and large objects through the S3 ports.
     S3,
+    /// 300 slow uploads within a small memory budget, beside a fast client.
+    SlowUploads,
     /// S3 requests with ten times the objects, and their expiry.
     Growth,
     /// A word count on three nodes, with and without the loss of one.
@@ -75,6 +81,9 @@ pub fn run(options: &FileOptions, synod: &Path, work: &WorkDir) -> Result<Value>
         let (name, measured) = match (part, missing_prerequisite(options)) {
             (Part::Job, _) => ("job", job::measure(synod, work, options)),
             (Part::Growth, _) => ("growth", growth::measure(synod, work, options.objects)),
+            (Part::SlowUploads, _) => {
+                ("slow_uploads", slow_uploads::measure(programs, options.upload_seconds))
+            }
             (_, Some(why)) => anyhow::bail!("{why}"),
             (Part::Large, None) => ("large", large::measure(programs, options)),
             (Part::S3, None) => ("s3", s3::measure(programs, options)),

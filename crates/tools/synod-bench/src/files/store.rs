@@ -45,18 +45,24 @@ pub struct Store {
 impl Store {
     /// Returns when it stores files without delay.
     pub fn start(system: System, programs: Programs<'_>) -> Result<Store> {
-        Self::launch(system, programs, false)
+        Self::launch(system, programs, false, None)
     }
 
     /// The same, with the address of its S3 port, and a bucket.
     pub fn start_s3(system: System, programs: Programs<'_>) -> Result<Store> {
-        Self::launch(system, programs, true)
+        Self::launch(system, programs, true, None)
+    }
+
+    /// The same for Synod with one more flag.
+    pub fn start_s3_with(programs: Programs<'_>, flag: &str) -> Result<Store> {
+        Self::launch(System::Synod, programs, true, Some(flag))
     }
 
     fn launch(
         system: System,
         Programs { synod, weed, work }: Programs<'_>,
         is_s3: bool,
+        synod_flag: Option<&str>,
     ) -> Result<Store> {
         let (folder, addresses) = (work.fresh("files")?, free_addresses(SEAWEED_PORTS.len())?);
         // The previous server's writes and deletions must not slow this one down.
@@ -70,6 +76,7 @@ impl Store {
                 format!("--listen-peer={}", addresses[1]),
             ]);
             arguments.extend(is_s3.then(|| format!("--listen-s3={address}")));
+            arguments.extend(synod_flag.map(String::from));
             synod
         } else {
             arguments.extend(SEAWEED_FLAGS.split(' ').map(String::from));
