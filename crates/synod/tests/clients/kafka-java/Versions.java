@@ -1,5 +1,5 @@
 // Compares a broker's request versions with those of the Kafka release on the class path. It then sends
-// each version as Kafka's own schema encodes it, and requires a response that the schema decodes entirely.
+// each version as Kafka's own schema encodes it, and requires a response that Kafka decodes entirely.
 //
 // Usage: java Versions.java BROKER
 
@@ -9,8 +9,11 @@ import java.io.IOException;
 import java.net.Socket;
 import java.nio.ByteBuffer;
 import org.apache.kafka.common.Uuid;
+import org.apache.kafka.common.message.ApiVersionsResponseData;
+import org.apache.kafka.common.message.MetadataResponseData;
 import org.apache.kafka.common.message.RequestHeaderData;
 import org.apache.kafka.common.protocol.ApiKeys;
+import org.apache.kafka.common.protocol.ApiMessage;
 import org.apache.kafka.common.protocol.ByteBufferAccessor;
 import org.apache.kafka.common.protocol.ObjectSerializationCache;
 import org.apache.kafka.common.protocol.types.BoundField;
@@ -27,20 +30,19 @@ public class Versions {
 
     public static void main(String[] arguments) throws IOException {
         broker = arguments[0];
-        for (Object entry : call(ApiKeys.API_VERSIONS, (short) 0).getArray("api_keys")) {
-            Struct served = (Struct) entry;
-            ApiKeys api = ApiKeys.forId(served.getShort("api_key"));
+        for (var served : ((ApiVersionsResponseData) call(ApiKeys.API_VERSIONS, (short) 0)).apiKeys()) {
+            ApiKeys api = ApiKeys.forId(served.apiKey());
             short oldest = api.oldestVersion(), latest = api.latestVersion(false);
-            if (served.getShort("min_version") > oldest || served.getShort("max_version") < latest) {
+            if (served.minVersion() > oldest || served.maxVersion() < latest) {
                 throw new AssertionError(api + " has versions " + oldest + " to " + latest + ": " + served);
             }
             for (short version = oldest; version <= latest; version++) {
                 // This creates the topic again after a request that has deleted it.
                 topicId = Uuid.ZERO_UUID;
-                topicId = ((Struct) call(ApiKeys.METADATA, (short) 12).getArray("topics")[0]).getUuid("topic_id");
+                topicId = ((MetadataResponseData) call(ApiKeys.METADATA, (short) 12)).topics().find(TOPIC).topicId();
                 String response = call(api, version).toString();
                 // A broker that misreads a request does not return its topic.
-                boolean hasTopic = response.contains("=" + TOPIC + ",") || response.contains(topicId.toString());
+                boolean hasTopic = response.contains("'" + TOPIC + "'") || response.contains(topicId.toString());
                 if (returnsTopic(api) && !hasTopic) {
                     throw new AssertionError(api + " " + version + " returned " + response);
                 }
@@ -58,13 +60,16 @@ public class Versions {
         };
     }
 
-    static Struct call(ApiKeys api, short version) throws IOException {
+    static ApiMessage call(ApiKeys api, short version) throws IOException {
         RequestHeaderData header = new RequestHeaderData().setRequestApiKey(api.id).setRequestApiVersion(version);
         ByteBuffer request = ByteBuffer.allocate(1 << 16);
-        ObjectSerializationCache cache = new ObjectSerializationCache();
-        header.size(cache, api.requestHeaderVersion(version));
-        header.write(new ByteBufferAccessor(request), cache, api.requestHeaderVersion(version));
-        ((Struct) sample(api.messageType.requestSchemas()[version], "")).writeTo(request);
+        write(header, api.requestHeaderVersion(version), request);
+        if (api == ApiKeys.DESCRIBE_TOPIC_PARTITIONS) {
+            // Its cursor is a nullable struct, which the schemas of Kafka 3.9 cannot encode.
+            write(api.messageType.newRequest(), version, request);
+        } else {
+            ((Struct) sample(api.messageType.requestSchemas()[version], "")).writeTo(request);
+        }
         String[] address = broker.split(":");
         try (Socket socket = new Socket(address[0], Integer.parseInt(address[1]))) {
             socket.setTcpNoDelay(true);
@@ -74,7 +79,8 @@ public class Versions {
             DataInputStream in = new DataInputStream(socket.getInputStream());
             ByteBuffer response = ByteBuffer.wrap(in.readNBytes(in.readInt()));
             ResponseHeader.parse(response, api.responseHeaderVersion(version));
-            Struct decoded = api.messageType.responseSchemas()[version].read(response);
+            ApiMessage decoded = api.messageType.newResponse();
+            decoded.read(new ByteBufferAccessor(response), version);
             if (response.hasRemaining()) {
                 throw new IOException(response.remaining() + " bytes follow " + decoded);
             }
@@ -82,6 +88,12 @@ public class Versions {
         } catch (IOException | RuntimeException error) {
             throw new AssertionError(api + " " + version, error);
         }
+    }
+
+    static void write(ApiMessage message, short version, ByteBuffer buffer) {
+        ObjectSerializationCache cache = new ObjectSerializationCache();
+        message.size(cache, version);
+        message.write(new ByteBufferAccessor(buffer), cache, version);
     }
 
     // Every array has one element, and every string is the topic's name.
