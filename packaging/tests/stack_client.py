@@ -61,4 +61,4 @@ def use_consul_dns_and_mysql(own: str, other: str) -> None:
 if __name__ == "__main__":
     for use in [use_etcd, use_redis, use_kafka, use_s3, use_consul_dns_and_mysql]:
         use(*sys.argv[1:])
-        print(f"{sys.argv[1]}: {use.__name__} passed", flush=True)
+    print(f"{sys.argv[1]}: all passed")

@@ -5,10 +5,11 @@ import os
 import re
 import signal
 import socket
+import subprocess
 import sys
 import tomllib
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from subprocess import DEVNULL, PIPE, STDOUT
 from typing import Any
 
 import boto3
@@ -150,13 +151,11 @@ class Containers(Engine):
     def use_stack(self, container: str, in_container: list[str]) -> None:
         """Runs the clients on the host and in a second container at once."""
         on_host = ["env", "-i", f"PATH={os.environ['PATH']}", *stack_variables("127.0.0.1")]
-        with ThreadPoolExecutor() as threads:
-            clients = [
-                threads.submit(run, *on_host, *STACK_CLIENT, "host", "container"),
-                threads.submit(run, *in_container, *STACK_CLIENT, "container", "host"),
-            ]
-            failures = [str(error) for client in clients if (error := client.exception())]
-        self.assertFalse(failures, "\n".join(failures))
+        commands = [[*on_host, *STACK_CLIENT, "host", "container"], [*in_container, *STACK_CLIENT, "container", "host"]]
+        clients = [subprocess.Popen(command, stdin=DEVNULL, stdout=PIPE, stderr=STDOUT) for command in commands]
+        outputs = [client.communicate(timeout=900)[0].decode() for client in clients]
+        # With podman as the engine, Docker's command line loses the exit code of a removed container.
+        self.assertTrue(all("all passed" in output for output in outputs), "\n".join(outputs))
         self.assertIn("1 of 1 up", get("http://127.0.0.1:2379/"))
 
         settings = inspect(container)["NetworkSettings"]
