@@ -16,5 +16,4 @@ mod uptime;
 
 pub use lost_files::CheckedFiles;
 pub use service::{FileService, ServiceOptions};
-pub use settings::OWNERSHIP;
 pub use synod_file_store::BucketReport;

@@ -5,15 +5,14 @@ use std::collections::BTreeMap;
 use synod_base::FormatVersion;
 use synod_file_store::{BucketReport, IndexQuery, top_directory};
 use synod_files::FileError;
-use synod_files::objects::property::{ACL, LIFECYCLE, POLICY, TAGS};
+use synod_files::objects::property::{
+    ACL, LIFECYCLE, OWNERSHIP, POLICY, PUBLIC_ACCESS_BLOCK, TAGS,
+};
 use synod_files::objects::{Bucket, DRAFT_PREFIX, ObjectChange, ObjectQuery, Publication};
-use synod_s3::{Lifecycle, Policy};
+use synod_s3::{Lifecycle, Policy, PublicAccessBlock, ownership};
 
 use crate::FileService;
 use crate::partitions::{Partitions, to_file_error};
-
-/// The property of a bucket that was created with ACLs disabled.
-pub const OWNERSHIP: &str = "x-amz-object-ownership";
 
 impl FileService {
     pub(crate) async fn check_settings(
@@ -33,21 +32,37 @@ impl FileService {
             let feature = "policies, ACLs, tags and expiry rules";
             self.router.require_format(FormatVersion::V5, feature).await.map_err(to_file_error)?;
         }
-        if change.sets(OWNERSHIP)
-            && let ObjectChange::SetBucketProperty { name, .. } = change
-            && self.router.has_format(FormatVersion::V5).await
-            && Box::pin(all.read_index::<bool>(IndexQuery::HasAcls(name.clone()))).await?
-        {
-            let why = "the bucket or one of its objects has a public ACL: make it private first";
-            return Err(FileError::Invalid(why.into()));
+        if let ObjectChange::SetBucketProperty { name, key, value: Some(text) } = change {
+            Box::pin(self.check_protection(all, name, key, text)).await?;
         }
-        if change.sets(ACL)
+        if (change.sets(ACL) || change.sets(POLICY))
             && let Some(name) = bucket_of(change)
         {
             let query = IndexQuery::Objects(ObjectQuery::Bucket(name.into()));
-            if Box::pin(all.read_index::<Bucket>(query)).await?.properties.contains_key(OWNERSHIP) {
-                return Err(FileError::Invalid(ACLS_DISABLED.into()));
-            }
+            check_opening(&Box::pin(all.read_index::<Bucket>(query)).await?, change)?;
+        }
+        Ok(())
+    }
+
+    /// Checks a bucket's new ownership or public access block.
+    async fn check_protection(
+        &self,
+        all: &Partitions,
+        bucket: &str,
+        key: &str,
+        text: &str,
+    ) -> Result<(), FileError> {
+        // An older node would ignore the block, and takes every ownership for the enforced one.
+        if key == PUBLIC_ACCESS_BLOCK || (key == OWNERSHIP && ownership::enables_acls(text)) {
+            let feature = "public access blocks and ownerships that enable ACLs";
+            self.router.require_format(FormatVersion::V6, feature).await.map_err(to_file_error)?;
+        } else if key == OWNERSHIP
+            && self.router.has_format(FormatVersion::V5).await
+            && all.read_index::<bool>(IndexQuery::HasAcls(bucket.into())).await?
+        {
+            let why = "the bucket or one of its objects has a public ACL: make it private first, or \
+                use a public access block";
+            return Err(FileError::Invalid(why.into()));
         }
         Ok(())
     }
@@ -68,7 +83,7 @@ impl FileService {
             Err(FileError::NoBucket(_)) => return Ok(()),
             found => found?,
         };
-        if bucket.properties.contains_key(OWNERSHIP)
+        if ownership::is_enforced(&bucket.properties)
             && all.read_index::<bool>(IndexQuery::HasAcls(format!("{DRAFT_PREFIX}{name}"))).await?
         {
             return Err(FileError::Invalid(ACLS_DISABLED.into()));
@@ -99,6 +114,26 @@ fn check_bucket_property(bucket: &str, key: &str, text: &str) -> Result<(), File
     checked.map_err(|error| FileError::Invalid(error.message))
 }
 
+/// Refuses a public ACL or policy that the bucket does not accept.
+fn check_opening(bucket: &Bucket, change: &ObjectChange) -> Result<(), FileError> {
+    let block = PublicAccessBlock::of(&bucket.properties);
+    let is_blocked = match change {
+        _ if change.sets(ACL) && ownership::is_enforced(&bucket.properties) => {
+            return Err(FileError::Invalid(ACLS_DISABLED.into()));
+        }
+        _ if change.sets(ACL) => block.refuses_acls,
+        ObjectChange::SetBucketProperty { name, value: Some(json), .. } => {
+            block.refuses_policies
+                && Policy::parse(name, json.as_bytes()).is_ok_and(|policy| policy.is_public())
+        }
+        _ => false,
+    };
+    match is_blocked {
+        true => Err(FileError::Forbidden(BLOCKED.into())),
+        false => Ok(()),
+    }
+}
+
 /// For a change that can set a property.
 fn bucket_of(change: &ObjectChange) -> Option<&str> {
     use ObjectChange::{Complete, CreateMultipart, Put, SetBucketProperty, SetProperty};
@@ -112,4 +147,5 @@ fn bucket_of(change: &ObjectChange) -> Option<&str> {
     }
 }
 
-const ACLS_DISABLED: &str = "the bucket was created with BucketOwnerEnforced, which disables ACLs";
+const ACLS_DISABLED: &str = "the bucket has the ownership BucketOwnerEnforced, which disables ACLs";
+const BLOCKED: &str = "the bucket's public access block refuses this public ACL or policy";

@@ -25,9 +25,8 @@ pub(crate) enum Host {
 impl Hosts {
     /// Both lists may have names, addresses with ports, or URLs.
     pub fn new(domains: &[String], advertised: &[String]) -> Self {
-        let domains = domains.iter().map(String::as_str).chain(["localhost"]);
         Hosts {
-            domains: domains.filter_map(host_of).collect(),
+            domains: domains.iter().filter_map(|name| host_of(name)).collect(),
             advertised: advertised.iter().filter_map(|url| host_of(url)).collect(),
         }
     }

@@ -18,6 +18,11 @@ pub(crate) fn decode(text: &str) -> Result<String> {
     Ok(decoded.map_err(|_| Code::InvalidURI.because("the address is not UTF-8"))?.into_owned())
 }
 
+/// For showing an address, which need not be valid.
+pub fn decode_lossy(text: &str) -> String {
+    percent_decode_str(text).decode_utf8_lossy().into_owned()
+}
+
 pub(crate) fn from_hex<const N: usize>(text: &str) -> Option<[u8; N]> {
     let (mut bytes, mut digits) = ([0; N], text.chars().map(|digit| digit.to_digit(16)));
     for byte in &mut bytes {

@@ -1,9 +1,9 @@
 //! Finds the operation of a request.
 //!
-//! Whatever is not understood is refused: `PUT key?acl` taken for an upload would destroy the object, and
-//! an ignored request for encryption would mislead its sender.
+//! A feature that Synod lacks is refused: `PUT key?retention` taken for an upload would destroy the object,
+//! and an ignored request for encryption would mislead its sender.
 
-use crate::{Code, Request, Result, acl, check_version, unset};
+use crate::{Code, Request, Result, acl, check_version, minio, subresources, unset};
 
 /// Named as in Amazon's API reference.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +29,12 @@ pub enum Operation {
     GetBucketLifecycle,
     PutBucketLifecycle,
     DeleteBucketLifecycle,
+    GetBucketOwnershipControls,
+    PutBucketOwnershipControls,
+    DeleteBucketOwnershipControls,
+    GetPublicAccessBlock,
+    PutPublicAccessBlock,
+    DeletePublicAccessBlock,
     ListObjects,
     ListObjectsV2,
     ListObjectVersions,
@@ -67,6 +73,8 @@ impl Operation {
     pub fn of(request: &Request) -> Result<Operation> {
         use Operation::*;
         use Target::*;
+        request.check_address()?;
+        minio::check(request)?;
         check_headers(request)?;
         check_version(request.parameter("versionId"))?;
         let target = match (&*request.bucket, &*request.key) {
@@ -75,7 +83,7 @@ impl Operation {
             _ => Object,
         };
         let is_copy = request.header("x-amz-copy-source").is_some();
-        Ok(match (target, request.method.as_str(), &subresources(request)[..]) {
+        Ok(match (target, request.method.as_str(), &subresources::of(request)[..]) {
             // A client would read the list of buckets as an empty list of objects.
             (Service, "GET", []) if request.unknown_host.is_some() && lists_objects(request) => {
                 return Err(
@@ -107,6 +115,12 @@ impl Operation {
             (Bucket, "GET", ["lifecycle"]) => GetBucketLifecycle,
             (Bucket, "PUT", ["lifecycle"]) => PutBucketLifecycle,
             (Bucket, "DELETE", ["lifecycle"]) => DeleteBucketLifecycle,
+            (Bucket, "GET", ["ownershipControls"]) => GetBucketOwnershipControls,
+            (Bucket, "PUT", ["ownershipControls"]) => PutBucketOwnershipControls,
+            (Bucket, "DELETE", ["ownershipControls"]) => DeleteBucketOwnershipControls,
+            (Bucket, "GET", ["publicAccessBlock"]) => GetPublicAccessBlock,
+            (Bucket, "PUT", ["publicAccessBlock"]) => PutPublicAccessBlock,
+            (Bucket, "DELETE", ["publicAccessBlock"]) => DeletePublicAccessBlock,
             (Bucket, "POST", ["delete"]) => DeleteObjects,
             (Bucket, "POST", []) => PostObject,
             (Object, "PUT", []) if is_copy => CopyObject,
@@ -141,22 +155,6 @@ fn lists_objects(request: &Request) -> bool {
     ["list-type", "encoding-type"].iter().any(|name| request.parameter(name).is_some())
 }
 
-/// The parameters that select the operation, sorted. A read may have unknown ones if they have a value.
-fn subresources(request: &Request) -> Vec<&str> {
-    let selects = |name: &str, value: &str| {
-        let is_option = LIST_OPTIONS.contains(&name)
-            || name.starts_with("response-")
-            || !(value.is_empty() || SUBRESOURCES.contains(&name));
-        let is_common = name.starts_with("x-")
-            || name.starts_with("X-")
-            || COMMON.contains(&name)
-            || HEADERS.iter().any(|header| header.eq_ignore_ascii_case(name));
-        !(is_common || (is_option && request.method.is_safe()))
-    };
-    let selecting = request.query.iter().filter(|(name, value)| selects(name, value));
-    selecting.map(|(name, _)| name.as_str()).collect()
-}
-
 fn check_headers(request: &Request) -> Result<()> {
     for (name, value) in &request.headers {
         let is_supported = match (name.as_str(), value.as_bytes()) {
@@ -167,7 +165,7 @@ fn check_headers(request: &Request) -> Result<()> {
             ("x-amz-if-match-size" | "x-amz-if-match-last-modified-time", _) => {
                 request.method == "DELETE"
                     && !request.key.is_empty()
-                    && subresources(request).is_empty()
+                    && subresources::of(request).is_empty()
             }
             ("content-range", _) => false,
             (name, _) => !UNSUPPORTED_PREFIXES.iter().any(|prefix| name.starts_with(prefix)),
@@ -179,42 +177,10 @@ fn check_headers(request: &Request) -> Result<()> {
     Ok(())
 }
 
-fn unsupported<T>(what: &str) -> Result<T> {
+pub(crate) fn unsupported<T>(what: &str) -> Result<T> {
     Err(Code::NotImplemented.because(format!("Synod does not support {what}")))
 }
 
-/// The supported subresources. Version 2 signs only named parameters, and must cover these.
-pub(crate) const SUBRESOURCES: &[&str] = &[
-    "acl",
-    "cors",
-    "delete",
-    "lifecycle",
-    "location",
-    "policy",
-    "policyStatus",
-    "tagging",
-    "uploadId",
-    "uploads",
-    "versioning",
-    "versions",
-];
-const COMMON: &[&str] = &["AWSAccessKeyId", "Expires", "Signature", "versionId"];
-/// Presigned URLs repeat these headers as parameters.
-const HEADERS: &[&str] = &["cache-control", "content-md5", "content-type"];
-const LIST_OPTIONS: &[&str] = &[
-    "continuation-token",
-    "delimiter",
-    "encoding-type",
-    "fetch-owner",
-    "key-marker",
-    "marker",
-    "max-keys",
-    "part-number-marker",
-    "prefix",
-    "start-after",
-    "upload-id-marker",
-    "version-id-marker",
-];
 const UNSUPPORTED_PREFIXES: &[&str] = &[
     "x-amz-copy-source-server-side-encryption",
     "x-amz-grant-",

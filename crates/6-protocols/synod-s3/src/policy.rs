@@ -1,4 +1,5 @@
-//! What a bucket allows to everybody, by its policy and its ACL.
+//! What a bucket allows to everybody, by its policy and its ACL, unless its public access block or its
+//! ownership takes their effect.
 //!
 //! A policy with any part that is not understood is refused whole, because an ignored `Deny` or condition
 //! would expose data. The types below are the whole grammar; unknown and repeated fields are errors.
@@ -6,11 +7,11 @@
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use synod_request::objects::property::{ACL, POLICY};
+use synod_request::objects::property::{ACL, OWNERSHIP, POLICY};
 
 use crate::acl::PUBLIC_READ_WRITE;
 use crate::metadata::Properties;
-use crate::{Code, Operation, Result, S3Error};
+use crate::{Code, Operation, PublicAccessBlock, Result, S3Error, ownership};
 
 /// What a policy can allow, named as there without `s3:`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
@@ -81,6 +82,7 @@ impl Action {
 pub struct Policy {
     grants: Vec<Grant>,
     has_write_acl: bool,
+    obeys_acls: bool,
 }
 
 #[derive(Debug)]
@@ -92,16 +94,20 @@ struct Grant {
 }
 
 impl Policy {
-    /// From the properties of a bucket.
-    pub fn of(bucket: &str, properties: &Properties) -> Result<Self> {
-        let stored = properties.get(POLICY).map(|json| Policy::parse(bucket, json.as_bytes()));
+    /// From the properties of a bucket. `has_acls_by_default` applies if it has no ownership.
+    pub fn of(bucket: &str, properties: &Properties, has_acls_by_default: bool) -> Result<Self> {
+        let block = PublicAccessBlock::of(properties);
+        let stored = properties.get(POLICY).filter(|_| !block.ignores_policies);
+        let stored = stored.map(|json| Policy::parse(bucket, json.as_bytes()));
         let mut policy = stored.transpose()?.unwrap_or_default();
+        let has_acls = properties.get(OWNERSHIP).map(|own| ownership::enables_acls(own));
+        policy.obeys_acls = has_acls.unwrap_or(has_acls_by_default) && !block.ignores_acls;
         let grant = |actions: [Action; 3], resource| Grant {
             actions: actions.into(),
             resources: vec![resource],
             condition: Condition::default(),
         };
-        if let Some(acl) = properties.get(ACL) {
+        if let Some(acl) = properties.get(ACL).filter(|_| policy.obeys_acls) {
             policy.has_write_acl = acl == PUBLIC_READ_WRITE;
             policy.grants.push(grant(LISTINGS, bucket.to_owned()));
             policy
@@ -123,7 +129,17 @@ impl Policy {
             _ => vec![read::<Statement>(json)?],
         };
         let grants = statements.into_iter().map(|own| own.into_grant(bucket));
-        Ok(Policy { grants: grants.collect::<Result<_>>()?, has_write_acl: false })
+        Ok(Policy { grants: grants.collect::<Result<_>>()?, ..Policy::default() })
+    }
+
+    /// Whether it allows anything, apart from the ACLs of objects.
+    pub fn is_public(&self) -> bool {
+        !self.grants.is_empty()
+    }
+
+    /// Whether the ACLs of the bucket and of its objects have an effect.
+    pub fn obeys_acls(&self) -> bool {
+        self.obeys_acls
     }
 
     /// `path` is `BUCKET/KEY`, or for a listing `BUCKET/PREFIX`.

@@ -1,9 +1,11 @@
 //! The head of a request, with its address decoded. The segments `.` and `..` are never resolved.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 
 use hyper::header::{AUTHORIZATION, CONTENT_LENGTH, HOST, HeaderName, HeaderValue};
 use hyper::{HeaderMap, Method, Uri};
+use synod_request::objects::property::ACL;
 
 use crate::address::Host;
 use crate::encoding::decode;
@@ -22,13 +24,16 @@ pub struct Request {
     pub unknown_host: Option<String>,
     pub(crate) uri: Uri,
     pub(crate) is_virtual_host: bool,
+    /// The first value of each parameter.
     pub(crate) query: BTreeMap<String, String>,
+    /// The further values, which only a signature covers.
+    pub(crate) repeated: Vec<(String, String)>,
     /// With the parameters `x-amz-*`, which stand for headers in a presigned URL.
     pub(crate) headers: HeaderMap,
 }
 
 impl Request {
-    /// Fails if the address is invalid or not UTF-8.
+    /// Fails if the address is not UTF-8, or has an invalid host name.
     pub fn new(method: Method, uri: Uri, mut headers: HeaderMap, hosts: &Hosts) -> Result<Self> {
         if let Some(Ok(host)) = uri.authority().map(|own| HeaderValue::from_str(own.as_str())) {
             headers.insert(HOST, host);
@@ -39,20 +44,13 @@ impl Request {
             Host::WithBucket(bucket) => (Some(bucket), None),
             Host::Unknown(host) => (None, Some(host)),
         };
-        let path = decode(uri.path().strip_prefix('/').unwrap_or(uri.path()))?;
-        let (bucket, key) = match &in_host {
-            Some(bucket) => (bucket.as_str(), path.as_str()),
-            None => path.split_once('/').unwrap_or((&path, "")),
-        };
-        let key = normalize_key(key);
-        if bucket.is_empty() && !key.is_empty() {
-            return Err(Code::InvalidBucketName.because("the bucket's name is empty"));
-        } else if key.len() > MAX_KEY_BYTES {
-            return Err(
-                Code::KeyTooLongError.because(format!("a key has at most {MAX_KEY_BYTES} bytes"))
-            );
+        let (mut query, mut repeated) = (BTreeMap::new(), Vec::new());
+        for (name, value) in parse_query(uri.query().unwrap_or_default())? {
+            match query.entry(name) {
+                Entry::Vacant(first) => _ = first.insert(value),
+                Entry::Occupied(first) => repeated.push((first.key().clone(), value)),
+            }
         }
-        let query = parse_query(uri.query().unwrap_or_default())?;
         for (name, value) in &query {
             let lower = name.to_ascii_lowercase();
             if lower.starts_with("x-amz-") && (&*lower, &**value) != CHECKSUM_OF_NO_BODY {
@@ -71,8 +69,41 @@ impl Request {
         {
             headers.insert(PAYLOAD_HASH, HeaderValue::from_static(HASH_OF_NO_BODY));
         }
-        let (bucket, is_virtual_host) = (bucket.into(), in_host.is_some());
-        Ok(Request { method, bucket, key, unknown_host, uri, is_virtual_host, query, headers })
+        let is_virtual_host = in_host.is_some();
+        let (bucket, key) = bucket_and_key(in_host, &uri)?;
+        Ok(Request {
+            method,
+            bucket,
+            key,
+            unknown_host,
+            uri,
+            is_virtual_host,
+            query,
+            repeated,
+            headers,
+        })
+    }
+
+    /// Takes the bucket from an unknown host name after all, so that the whole path is the key.
+    pub fn use_bucket_of_host(&mut self, bucket: String) -> Result<()> {
+        (self.bucket, self.key) = bucket_and_key(Some(bucket), &self.uri)?;
+        (self.unknown_host, self.is_virtual_host) = (None, true);
+        Ok(())
+    }
+
+    /// Makes the request one without a canned ACL. Its signature must have been verified.
+    pub fn remove_acl(&mut self) {
+        self.headers.remove(ACL);
+    }
+
+    pub(crate) fn check_address(&self) -> Result<()> {
+        if self.bucket.is_empty() && !self.key.is_empty() {
+            Err(Code::InvalidBucketName.because("the bucket's name is empty"))
+        } else if self.key.len() > MAX_KEY_BYTES {
+            Err(Code::KeyTooLongError.because(format!("a key has at most {MAX_KEY_BYTES} bytes")))
+        } else {
+            Ok(())
+        }
     }
 
     /// `bucket/key`, which is the path of the file.
@@ -154,16 +185,24 @@ pub fn check_version(version: Option<&str>) -> Result<()> {
     }
 }
 
-fn parse_query(query: &str) -> Result<BTreeMap<String, String>> {
-    let mut parameters = BTreeMap::new();
+fn bucket_and_key(in_host: Option<String>, uri: &Uri) -> Result<(String, String)> {
+    let path = decode(uri.path().strip_prefix('/').unwrap_or(uri.path()))?;
+    Ok(match (in_host, path.split_once('/')) {
+        (Some(bucket), _) => (bucket, normalize_key(&path)),
+        (None, Some((bucket, key))) => (bucket.into(), normalize_key(key)),
+        (None, None) => (path, String::new()),
+    })
+}
+
+fn parse_query(query: &str) -> Result<Vec<(String, String)>> {
+    let mut parameters = Vec::new();
     for pair in query.replace('+', " ").split('&').filter(|pair| !pair.is_empty()) {
-        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-        if parameters.insert(decode(name)?, decode(value)?).is_some() {
-            return Err(Code::InvalidArgument.because(format!("the parameter {name} is repeated")));
-        } else if parameters.len() > MAX_PARAMETERS {
+        if parameters.len() == MAX_PARAMETERS {
             return Err(Code::InvalidArgument
                 .because(format!("a query has at most {MAX_PARAMETERS} parameters")));
         }
+        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+        parameters.push((decode(name)?, decode(value)?));
     }
     Ok(parameters)
 }

@@ -1,11 +1,11 @@
 //! S3's answers about the settings that no bucket or object of Synod can have.
 
 use crate::xml::Document;
-use crate::{Code, Request, Result};
+use crate::{Code, Request, Result, subresources};
 
 /// The answer to a read of such a setting. `None` if the request names none.
 pub fn unset_setting(request: &Request) -> Option<Result<Document>> {
-    request.query.keys().find_map(|name| answer(request, name))
+    subresources::of(request).into_iter().find_map(|name| answer(request, name))
 }
 
 pub(crate) fn answer(request: &Request, name: &str) -> Option<Result<Document>> {
@@ -33,8 +33,6 @@ pub(crate) fn answer(request: &Request, name: &str) -> Option<Result<Document>> 
         "metrics" => list("ListMetricsConfigurationsResult"),
         "notification" => Ok(Document::new("NotificationConfiguration")),
         "object-lock" => missing(Code::ObjectLockConfigurationNotFoundError),
-        "ownershipControls" => missing(Code::OwnershipControlsNotFoundError),
-        "publicAccessBlock" => missing(Code::NoSuchPublicAccessBlockConfiguration),
         "replication" => missing(Code::ReplicationConfigurationNotFoundError),
         "requestPayment" => Ok(with_field("RequestPaymentConfiguration", "Payer", "BucketOwner")),
         "website" => missing(Code::NoSuchWebsiteConfiguration),
@@ -43,19 +41,4 @@ pub(crate) fn answer(request: &Request, name: &str) -> Option<Result<Document>> 
 }
 
 /// Deleting one of these succeeds, and changes nothing.
-pub(crate) const DELETABLE: &[&str] =
-    &["encryption", "ownershipControls", "publicAccessBlock", "replication", "website"];
-
-/// Those that a signature of version 2 covers.
-pub(crate) const SIGNED: &[&str] = &[
-    "accelerate",
-    "analytics",
-    "inventory",
-    "logging",
-    "metrics",
-    "notification",
-    "object-lock",
-    "replication",
-    "requestPayment",
-    "website",
-];
+pub(crate) const DELETABLE: &[&str] = &["encryption", "replication", "website"];

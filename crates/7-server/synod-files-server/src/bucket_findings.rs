@@ -10,7 +10,7 @@ use synod_file_service::BucketReport;
 use synod_files::{FileError, PERMISSION_PREFIX};
 use synod_protocol::Context;
 use synod_protocol::objects::ObjectError;
-use synod_s3::{DAY_MS, Policy};
+use synod_s3::{DAY_MS, Policy, S3Error};
 
 use crate::server::FilesServer;
 
@@ -35,8 +35,10 @@ pub(crate) async fn collect(
         let now_ms = server.node.clock().now_ms();
         for (directory, report) in page.iter().filter(|(own, _)| own.starts_with(prefix)) {
             let name = directory.trim_end_matches('/');
-            findings.extend(of_policy(name, report));
-            findings.extend(of_objects(report));
+            let policy = Policy::of(name, &report.properties, server.has_acls_by_default);
+            let obeys_acls = policy.as_ref().is_ok_and(Policy::obeys_acls);
+            findings.extend(of_policy(name, policy));
+            findings.extend(of_objects(report).filter(|_| obeys_acls));
             findings.extend(of_time(name, report, now_ms));
         }
         synod_base::sort::by_key(&mut findings, |finding| !finding.is_problem);
@@ -53,9 +55,9 @@ pub(crate) async fn collect(
     Ok(findings)
 }
 
-fn of_policy(name: &str, report: &BucketReport) -> Option<CheckFinding> {
-    let (is_problem, what) = match Policy::of(name, &report.properties) {
-        Ok(policy) if policy.describe().is_empty() => return None,
+fn of_policy(name: &str, policy: Result<Policy, S3Error>) -> Option<CheckFinding> {
+    let (is_problem, what) = match policy {
+        Ok(policy) if !policy.is_public() => return None,
         Ok(policy) => {
             let how = if policy.has_writes() { "publicly writable" } else { "public" };
             let rights = policy.describe().join("; ");

@@ -127,7 +127,7 @@ impl WithPublic {
                 .map_err(|error| FileError::Unavailable(error.to_string()))?
         });
         match object {
-            Ok(object) if object.attributes.properties.contains_key(ACL) => {
+            Ok(object) if policy.obeys_acls() && object.attributes.properties.contains_key(ACL) => {
                 self.public_path.get_or_init(|| path.into());
                 answer.map(Some)
             }
@@ -188,7 +188,7 @@ impl WithPublic {
         let objects = Files::new(self.server.service.clone()).objects();
         let policy = match objects.bucket(name).await {
             Err(FileError::NoBucket(_) | FileError::Invalid(_)) => Ok(Policy::default()),
-            bucket => Policy::of(name, &bucket?.properties),
+            bucket => Policy::of(name, &bucket?.properties, self.server.has_acls_by_default),
         };
         let policy = Arc::new(policy.map_err(|error| FileError::Forbidden(error.message))?);
         lock(&self.policies).insert(name.into(), policy.clone());

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use synod_base::Wire;
 use synod_client::audit::{self, Change, Outcome};
-use synod_files::objects::property::{ACL, POLICY};
+use synod_files::objects::property::{ACL, OWNERSHIP, POLICY, PUBLIC_ACCESS_BLOCK};
 use synod_files::objects::{
     BucketPage, ListObjects, ObjectCall, ObjectChange, ObjectQuery, Publication,
     without_draft_prefix,
@@ -139,8 +139,7 @@ impl Authorized {
 
     async fn authorize_change(&self, change: &ObjectChange) -> Result<(), FileError> {
         // Nobody may give the public a right that they lack themselves.
-        let needs: &[Access] =
-            if change.sets(ACL) || change.sets(POLICY) { &[Write, Read] } else { &[Write] };
+        let needs: &[Access] = if may_publish(change) { &[Write, Read] } else { &[Write] };
         let on_object = |path: &str| needs.iter().try_for_each(|own| self.on_path(*own, path));
         match change {
             ObjectChange::CreateBucket(name)
@@ -247,6 +246,17 @@ impl Authorized {
             Err(RequestError::Forbidden(_)) => Err(denied("write on the prefix", &key)),
             Err(error) => Err(FileError::Unavailable(error.to_string())),
         }
+    }
+}
+
+/// Whether the change can make something public. Lifting a protection does so for what it has covered.
+fn may_publish(change: &ObjectChange) -> bool {
+    match change {
+        ObjectChange::SetBucketProperty { key, value, .. } if key == OWNERSHIP => {
+            value.as_deref().is_none_or(synod_s3::ownership::enables_acls)
+        }
+        ObjectChange::SetBucketProperty { key, .. } if key == PUBLIC_ACCESS_BLOCK => true,
+        _ => change.sets(ACL) || change.sets(POLICY),
     }
 }
 

@@ -83,12 +83,26 @@ pub(crate) async fn admit_foreign(
 /// Gives stored pages an origin of their own and no scripts, so that they cannot use the port.
 pub(crate) fn protect(headers: &mut HeaderMap) {
     set_header(headers, "vary", "Origin");
-    // Some browsers show no PDF in a sandbox.
-    if headers.get("content-type").is_some_and(|kind| kind != "application/pdf") {
-        set_header(headers, "content-security-policy", "sandbox");
+    if let Some(policy) = headers.get("content-type").and_then(|kind| sandbox(kind.as_bytes())) {
+        set_header(headers, "content-security-policy", policy);
     }
 }
 
+fn sandbox(content_type: &[u8]) -> Option<&'static str> {
+    let kind = content_type.to_ascii_lowercase();
+    // Browsers take the last type of a list.
+    let is_media =
+        MEDIA_TYPES.iter().any(|own| kind.starts_with(own.as_bytes())) && !kind.contains(&b',');
+    match &kind[..] {
+        // Some browsers show no PDF in a sandbox.
+        b"application/pdf" => None,
+        // A browser's player fetches the file again, which it may not do from another origin.
+        _ if is_media => Some("sandbox allow-same-origin"),
+        _ => Some("sandbox"),
+    }
+}
+
+const MEDIA_TYPES: [&str; 3] = ["audio/", "video/", "application/ogg"];
 const REQUEST_METHOD: &str = "access-control-request-method";
 const REQUEST_HEADERS: &str = "access-control-request-headers";
 const NO_RULE: &str = "no CORS rule of the bucket allows this request from another site";

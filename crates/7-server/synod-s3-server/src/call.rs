@@ -14,6 +14,7 @@ use synod_s3::xml::Document;
 use synod_s3::{ChunkSigner, Code, Request, Result, S3Error};
 use tokio::time::timeout;
 
+use crate::acls::Acls;
 use crate::expiration::Expirations;
 use crate::operations::FormUpload;
 use crate::responses::{failed, keep_alive, precondition_failed};
@@ -23,6 +24,9 @@ pub(crate) struct Call {
     pub request: Request,
     /// With the sender's permissions.
     pub objects: Objects,
+    /// For a listing with metadata: the sender's permissions to read tags.
+    pub tag_reader: Option<Objects>,
+    pub acls: Arc<Acls>,
     /// The connection's account.
     pub memory: MemoryBudget,
     /// Where a slow upload is buffered.

@@ -4,7 +4,7 @@ use serde_json::json;
 use synod_files::FileError;
 use synod_files::objects::Objects;
 use synod_files::objects::property::POLICY;
-use synod_s3::check_bucket_name;
+use synod_s3::{PublicAccessBlock, check_bucket_name};
 
 pub(crate) struct FirstBucket {
     pub name: String,
@@ -41,16 +41,19 @@ impl FirstBucket {
         Ok(FirstBucket { name: name.into(), policy: Some(policy.to_string()) })
     }
 
-    /// Writes only what is missing, and never replaces a policy.
+    /// Writes only what is missing. It never replaces a policy, and sets none that the bucket blocks.
     pub async fn create(&self, objects: &Objects) -> Result<(), FileError> {
-        let has_policy = match objects.bucket(&self.name).await {
+        let takes_policy = match objects.bucket(&self.name).await {
             Err(FileError::NoBucket(_)) => match objects.create_bucket(&self.name).await {
-                Ok(()) | Err(FileError::Exists(_)) => false,
+                Ok(()) | Err(FileError::Exists(_)) => true,
                 Err(error) => return Err(error),
             },
-            found => found?.properties.contains_key(POLICY),
+            found => {
+                let own = found?.properties;
+                !own.contains_key(POLICY) && !PublicAccessBlock::of(&own).refuses_policies
+            }
         };
-        if self.policy.is_some() && !has_policy {
+        if self.policy.is_some() && takes_policy {
             objects.set_bucket_property(&self.name, POLICY, self.policy.clone()).await?;
         }
         Ok(())

@@ -1,5 +1,6 @@
 //! The S3 port: `s3://b/k` is the file `synod://b/k`. The protocol's formats and rules are in `synod-s3`.
 
+mod acls;
 mod body;
 mod browsers;
 mod call;
@@ -19,3 +20,4 @@ mod unknown_hosts;
 
 pub use keys::password_of_secret;
 pub use protocol::{LISTENER, PROTOCOL, S3_ACCESS_KEY, S3_BUCKETS, S3_DOMAINS, S3_SECRET_KEY};
+pub use synod_files_server::S3_LIKE_MINIO;

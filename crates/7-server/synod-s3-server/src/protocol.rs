@@ -1,5 +1,6 @@
 //! Declares the S3 port.
 
+use synod_files_server::S3_LIKE_MINIO;
 use synod_protocol::{DefaultPort, Listener, Protocol, SettingType, TypedSetting, setting_type};
 
 use crate::first_buckets::FirstBucket;
@@ -13,6 +14,7 @@ pub const PROTOCOL: Protocol = Protocol {
         S3_ACCESS_KEY.untyped(),
         S3_SECRET_KEY.untyped(),
         S3_BUCKETS.untyped(),
+        S3_LIKE_MINIO.untyped(),
     ],
     start,
 };

@@ -55,10 +55,10 @@ pub(crate) async fn keep_alive(
 pub(crate) fn failed(error: FileError) -> S3Error {
     let code = match error {
         FileError::Invalid(_) => Code::InvalidArgument,
-        FileError::NotFound(_) => Code::NoSuchKey,
-        FileError::NoBucket(_) => Code::NoSuchBucket,
+        FileError::NotFound(_) => return Code::NoSuchKey.error(),
+        FileError::NoBucket(_) => return Code::NoSuchBucket.error(),
         FileError::Exists(_) | FileError::Changed(_) => return precondition_failed(),
-        FileError::UploadClosed => Code::NoSuchUpload,
+        FileError::UploadClosed => return Code::NoSuchUpload.error(),
         FileError::Forbidden(_) => Code::AccessDenied,
         FileError::NoSpace => Code::StorageFull,
         FileError::QuotaExceeded(_) => Code::QuotaExceeded,
@@ -74,7 +74,7 @@ pub(crate) fn transfer_failed(error: FileError) -> S3Error {
 }
 
 pub(crate) fn precondition_failed() -> S3Error {
-    Code::PreconditionFailed.because("the object is not as the request's conditions expect")
+    Code::PreconditionFailed.error()
 }
 
 pub(crate) fn unavailable(why: impl ToString) -> S3Error {

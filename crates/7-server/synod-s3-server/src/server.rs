@@ -13,17 +13,17 @@ use axum::response::Response;
 use synod_base::request_stats::RequestCounters;
 use synod_client::NodeHandle;
 use synod_client::audit;
+use synod_files::Files;
 use synod_files::objects::Objects;
-use synod_files::{FileError, Files};
-use synod_files_server::FileAccess;
+use synod_files_server::{FileAccess, S3_LIKE_MINIO};
 use synod_net::origin::{OriginGuard, Refusal};
 use synod_net::port::{PortOptions, RequestMemory};
 use synod_node::Identity;
 use synod_protocol::{ApiGuard, Context, Service, Sockets};
-use synod_s3::{
-    Action, ChunkSigner, Code, Hosts, Operation, Policy, Request, Result, S3Error, Signature,
-};
+use synod_s3::encoding::decode_lossy;
+use synod_s3::{Action, ChunkSigner, Code, Hosts, Operation, Request, Result, S3Error, Signature};
 
+use crate::acls::Acls;
 use crate::body::RequestBody;
 use crate::call::Call;
 use crate::expiration::Expirations;
@@ -42,12 +42,23 @@ struct S3Server {
     guard: ApiGuard,
     keys: Arc<AccessKeys>,
     access: FileAccess,
+    acls: Arc<Acls>,
     /// With all permissions, only for reading the settings of buckets.
     objects: Objects,
     expirations: Arc<Expirations>,
     scheme: &'static str,
     counters: Arc<RequestCounters>,
     next_request_id: AtomicU64,
+    /// Tells in an error which node has answered.
+    host_id: String,
+}
+
+/// What is learned about a request that its response needs, even if it is an error.
+#[derive(Default)]
+struct ResponseParts {
+    cors: HeaderMap,
+    bucket: String,
+    key: String,
 }
 
 pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Service> {
@@ -63,19 +74,27 @@ pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Serv
     let domains = Vec::from_iter(domains.split(',').map(|name| name.trim().to_owned()));
     let advertised = [&context.client_urls[..], &LISTENER.listen_urls(&context.settings)].concat();
     let objects = context.extensions().get::<Files>()?.objects();
+    let is_like_minio = context.settings.value(&S3_LIKE_MINIO) == Some(true);
+    let acls = Acls {
+        objects: objects.clone(),
+        tables: context.tables.clone(),
+        is_on_by_default: !is_like_minio,
+    };
     let server = S3Server {
         hosts: Hosts::new(&domains, &advertised),
-        unknown_hosts: UnknownHosts::default(),
+        unknown_hosts: UnknownHosts::new(objects.clone(), is_like_minio),
         setup,
         node: context.node.clone(),
         guard,
         keys,
         access: FileAccess::new(context)?,
+        acls: Arc::new(acls),
         expirations: Arc::new(Expirations::new(objects.clone())),
         objects,
         scheme: if context.acceptor.is_some() { "https" } else { "http" },
         counters: context.apis.counters("s3"),
         next_request_id: AtomicU64::new(context.node.clock().now_ms() << 20),
+        host_id: context.node_id.to_string(),
     };
     console::register(context, server.counters.clone());
     let options = PortOptions {
@@ -93,17 +112,22 @@ pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Serv
 async fn answer(State(server): State<Arc<S3Server>>, request: extract::Request) -> Response {
     let (started_at, (head, body)) = (Instant::now(), request.into_parts());
     let id = format!("{:016X}", server.next_request_id.fetch_add(1, Ordering::Relaxed));
-    let (mut body, mut cors) = (RequestBody::new(&head, body), HeaderMap::new());
-    let result = server.serve(head, &mut body, &id, &mut cors).await;
+    let mut body = RequestBody::new(&head, body);
+    let (uri, mut parts) = (head.uri.clone(), ResponseParts::default());
+    let result = server.serve(head, &mut body, &id, &mut parts).await;
     let is_failure = result.as_ref().is_err_and(|error| {
         error.code.status().is_server_error() && error.code != Code::NotImplemented
     });
     // A large upload takes as long as its client needs.
     server.counters.add_one((!body.is_large()).then(|| started_at.elapsed()), is_failure);
     let is_missing = result.as_ref().is_err_and(|error| error.code == Code::NoSuchKey);
-    let mut response = result.unwrap_or_else(|error| responses::error(&error, &id));
+    let mut response = result.unwrap_or_else(|error| {
+        let error =
+            error.about(&parts.bucket, &parts.key).with("Resource", decode_lossy(uri.path()));
+        responses::error(&error.with("HostId", &server.host_id), &id)
+    });
     let headers = response.headers_mut();
-    headers.extend(cors);
+    headers.extend(parts.cors);
     if is_missing {
         set_header(headers, "x-amz-delete-marker", "false");
     }
@@ -114,13 +138,12 @@ async fn answer(State(server): State<Arc<S3Server>>, request: extract::Request) 
 }
 
 impl S3Server {
-    /// `cors` gets the headers that belong on an error too.
     async fn serve(
         &self,
         head: Parts,
         body: &mut RequestBody,
         id: &str,
-        cors: &mut HeaderMap,
+        parts: &mut ResponseParts,
     ) -> Result<Response> {
         let Parts { method, uri, headers, mut extensions, .. } = head;
         let memory = extensions
@@ -137,13 +160,15 @@ impl S3Server {
         }
         self.setup.wait().await?;
         self.guard.wait_until_ready().await.map_err(unavailable)?;
-        self.unknown_hosts.check(&self.objects, &request).await.map_err(invalid)?;
+        self.unknown_hosts.resolve(&mut request).await.map_err(invalid)?;
+        (parts.bucket, parts.key) = (request.bucket.clone(), request.key.clone());
         let requires_keys = self.keys.are_required();
         if let Some(origin) = request.header("origin") {
-            *cors = browsers::cors_headers(&self.objects, &request, origin, requires_keys).await?;
+            parts.cors =
+                browsers::cors_headers(&self.objects, &request, origin, requires_keys).await?;
         }
         if request.method == Method::OPTIONS {
-            return browsers::preflight(&request, cors);
+            return browsers::preflight(&request, &parts.cors);
         }
         let operation = Operation::of(&request).map_err(invalid)?;
         let action = Action::of(operation);
@@ -179,6 +204,9 @@ impl S3Server {
         if let Some(upload) = &mut form {
             upload.admit(&mut request, now_ms)?;
         }
+        self.acls.drop_unwanted(operation, &mut request).await?;
+        let tag_reader = operations::lists_metadata(operation, &request)
+            .then(|| self.access.with_public(who.clone(), Action::GetObjectTagging).objects());
         let files = match action {
             Some(action) => self.access.with_public(who, action),
             None => self.access.files(who.ok_or_else(unsigned)?),
@@ -187,6 +215,8 @@ impl S3Server {
         let call = Call {
             request,
             objects,
+            tag_reader,
+            acls: self.acls.clone(),
             memory,
             data_directory: self.access.data_directory(),
             signer,
@@ -207,11 +237,7 @@ impl S3Server {
         if action == Action::GetObject {
             return Ok(());
         }
-        let bucket = match self.objects.bucket(name).await {
-            Err(FileError::NoBucket(_) | FileError::Invalid(_)) => return Err(unsigned()),
-            found => found.map_err(responses::failed)?,
-        };
-        Policy::of(name, &bucket.properties)?.has(action).then_some(()).ok_or_else(unsigned)
+        self.acls.policy(name).await?.has(action).then_some(()).ok_or_else(unsigned)
     }
 
     async fn authenticate(

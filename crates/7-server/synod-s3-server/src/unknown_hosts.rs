@@ -1,6 +1,7 @@
-//! Refuses a request whose unknown host name starts with the name of a bucket.
+//! Decides whether a host name that no setting lists starts with a bucket.
 //!
-//! Its client probably means that bucket, so reading the bucket from the path would reach other objects.
+//! `NAME.localhost` means the bucket NAME if that exists. Any other name that starts with a bucket is
+//! refused: its client probably means that bucket, so reading one from the path would reach other objects.
 
 use std::collections::HashMap;
 use std::sync::Mutex;
@@ -9,47 +10,80 @@ use std::time::{Duration, Instant};
 use synod_base::lock;
 use synod_files::FileError;
 use synod_files::objects::Objects;
-use synod_s3::{Code, Request, Result};
+use synod_s3::{Code, Operation, Request, Result, S3Error};
 
 use crate::responses::failed;
 
-/// The names that were recently found not to be buckets.
-#[derive(Default)]
-pub(crate) struct UnknownHosts(Mutex<HashMap<String, Instant>>);
+pub(crate) struct UnknownHosts {
+    /// With all permissions, only for finding buckets.
+    objects: Objects,
+    /// MinIO takes no bucket from `NAME.localhost`, so its clients may have one in the path too.
+    is_like_minio: bool,
+    /// The names that were recently found not to be buckets.
+    absent: Mutex<HashMap<String, Instant>>,
+}
 
 impl UnknownHosts {
-    pub async fn check(&self, objects: &Objects, request: &Request) -> Result<()> {
-        let Some(host) = &request.unknown_host else { return Ok(()) };
+    pub fn new(objects: Objects, is_like_minio: bool) -> Self {
+        UnknownHosts { objects, is_like_minio, absent: Mutex::default() }
+    }
+
+    /// Gives the request the bucket of its host name, leaves it the one in its path, or refuses it.
+    pub async fn resolve(&self, request: &mut Request) -> Result<()> {
+        let Some(host) = request.unknown_host.clone() else { return Ok(()) };
+        if let Some(name) = host.strip_suffix(".localhost")
+            && !name.is_empty()
+            && (needs_bucket(request) || self.exists(name).await?)
+        {
+            if self.is_like_minio && self.exists(&request.bucket).await? {
+                return Err(ambiguous(&host, name.len()));
+            }
+            return request.use_bucket_of_host(name.into());
+        }
         for (dot, _) in host.match_indices('.') {
-            let (name, domain) = (&host[..dot], &host[dot + 1..]);
-            if dot <= MAX_BUCKET_BYTES
-                && name != request.bucket
-                && self.exists(objects, name).await?
-            {
-                return Err(Code::InvalidRequest.because(format!(
-                    "cannot tell whether the host name {host} means the bucket {name}: if so, start \
-                     the node with --s3-domains {domain}, and otherwise with --s3-domains {host}"
-                )));
+            let name = &host[..dot];
+            if dot <= MAX_BUCKET_BYTES && name != request.bucket && self.is_listed(name).await? {
+                return Err(ambiguous(&host, dot));
             }
         }
         Ok(())
     }
 
-    async fn exists(&self, objects: &Objects, name: &str) -> Result<bool> {
-        if lock(&self.0).get(name).is_some_and(|read_at| read_at.elapsed() < CACHE_TIME) {
+    /// Like `exists`, but it may miss a bucket that is new.
+    async fn is_listed(&self, name: &str) -> Result<bool> {
+        if lock(&self.absent).get(name).is_some_and(|read_at| read_at.elapsed() < CACHE_TIME) {
             return Ok(false);
+        } else if self.exists(name).await? {
+            return Ok(true);
         }
-        match objects.bucket(name).await {
-            Err(FileError::NoBucket(_) | FileError::Invalid(_)) => {}
-            found => return found.map(|_| true).map_err(failed),
-        }
-        let mut absent = lock(&self.0);
+        let mut absent = lock(&self.absent);
         if absent.len() >= MAX_CACHED_NAMES {
             absent.clear();
         }
         absent.insert(name.to_owned(), Instant::now());
         Ok(false)
     }
+
+    async fn exists(&self, name: &str) -> Result<bool> {
+        match self.objects.bucket(name).await {
+            Err(FileError::NoBucket(_) | FileError::Invalid(_)) => Ok(false),
+            found => found.map(|_| true).map_err(failed),
+        }
+    }
+}
+
+/// Whether the path has no bucket although the operation needs one.
+fn needs_bucket(request: &Request) -> bool {
+    request.bucket.is_empty() && Operation::of(request) != Ok(Operation::ListBuckets)
+}
+
+/// `dot` is where the bucket's name would end.
+fn ambiguous(host: &str, dot: usize) -> S3Error {
+    let (name, domain) = (&host[..dot], &host[dot + 1..]);
+    Code::InvalidRequest.because(format!(
+        "cannot tell whether the host name {host} means the bucket {name}: if so, start the node with \
+         --s3-domains {domain}, and otherwise with --s3-domains {host}"
+    ))
 }
 
 const MAX_BUCKET_BYTES: usize = 63;

@@ -60,6 +60,7 @@ impl Minio {
             .set_text("s3-access-key", id)?
             .set_text("s3-secret-key", secret)?
             .set_text("s3-buckets", buckets.join(","))?
+            .set_text("s3-like-minio", "true")?
             .set_text("keep-history", "24h")?
             .set_text("jobs", "false")?;
         if let Some(domains) = variable("MINIO_DOMAIN") {

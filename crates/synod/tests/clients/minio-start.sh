@@ -41,6 +41,21 @@ echo hello | mc pipe own/media/a
 curl -fsS "$url/media/a" | grep hello
 refuses 'user' synod files list
 
+# An upload's ACL opens nothing, and MinIO's own requests work or say what to do.
+echo invoice >invoice
+curl -fsS --aws-sigv4 aws:amz:any:s3 --user app:first/secret -X PUT -H 'x-amz-acl: public-read' "$url/more/by-acl"
+curl -s "$url/more/by-acl" | grep AccessDenied
+mc cp --attr team=billing --tags state=rejected invoice own/more/tagged
+test "$(mc find own/more --tags state=rejected) $(mc find own/more --metadata team=billing)" = \
+    'own/more/tagged own/more/tagged'
+refuses 'does not support' mc cat --zip own/more/archive.zip/a
+refuses 'synod users' mc admin user add own ann ann-secret
+refuses 'synod roles' mc admin policy attach own readwrite --user ann
+refuses 'synod access-keys' mc admin accesskey create own
+refuses 'synod quotas' mc quota set own/more --size 1GiB
+refuses 'synod status' mc admin info own
+mc rb --force own/more
+
 echo pw | synod users create ann --new-password-stdin --user root:first/secret
 refuses 'only root' synod access-keys import ann 1-key --user ann:pw <<<ann-secret
 for _ in 1 2; do synod access-keys import ann 1-key --user root:first/secret <<<ann-secret; done

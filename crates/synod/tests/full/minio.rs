@@ -13,7 +13,8 @@ use tempfile::TempDir;
 
 #[test]
 fn random_requests_with_awkward_keys_get_the_answers_of_minio() {
-    let (s3, ports) = (S3Cluster::start(1, false).authenticated(), Ports::claim(1));
+    let s3 = S3Cluster::start_with(1, false, &["--s3-like-minio"]).authenticated();
+    let ports = Ports::claim(1);
     let mut server = Command::new(libraries("minio").join("bin/minio"));
     s3.configure(&mut server).args(["server", "minio-data", "--address", &ports.address(0)]);
     server.envs([("MINIO_ROOT_USER", &s3.key[0]), ("MINIO_ROOT_PASSWORD", &s3.key[1])]);

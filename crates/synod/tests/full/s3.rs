@@ -76,6 +76,14 @@ fn access_keys_and_multipart_objects_survive_a_restore() {
     shell(&s3, "aws s3 cp s3://kept/data back; cmp data back");
 }
 
+/// The provider is Amazon's, and is loaded from its directory without `tofu init`.
+#[test]
+fn terraforms_resources_for_a_bucket_apply_without_a_further_change() {
+    let s3 = S3Cluster::start_with(1, false, &["--s3-like-minio"]).authenticated();
+    fs::copy(program("terraform/bucket.tf"), s3.cluster.folder().join("bucket.tf")).unwrap();
+    shell(&s3, &format!("terraform='{}'\n{TERRAFORM}", libraries("terraform").display()));
+}
+
 fn shell(s3: &S3Cluster, script: &str) {
     let [python, tools] = ["s3-python", "s3-tools"].map(|name| libraries(name).join("bin"));
     let script = format!("PATH='{}:{}':$PATH\n{script}", python.display(), tools.display());
@@ -117,6 +125,18 @@ restic backup source
 restic check --read-data
 restic restore latest --target from-restic
 diff -r source from-restic/source"#;
+
+const TERRAFORM: &str = r#"
+PATH=$terraform/bin:$PATH
+status() { curl -s -o /dev/null -w '%{http_code}' "$AWS_ENDPOINT_URL/$1"; }
+provider=$(dirname "$terraform"/plugins/*/hashicorp/aws/*/*/terraform-provider-aws*)
+echo "provider_installation { dev_overrides { \"hashicorp/aws\" = \"$provider\" } }" >"$HOME/.tofurc"
+tofu apply -auto-approve
+tofu plan -detailed-exitcode
+test "$(status site/by-acl) $(status site/public/by-policy) $(status site/private)" = '200 200 403'
+test "$(status vault/private)" = 403
+tofu destroy -auto-approve
+test -z "$(aws s3 ls)""#;
 
 const SYNOD: &str = r#"
 synod() { "$SYNOD_BIN" "$@"; }

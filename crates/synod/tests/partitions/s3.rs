@@ -30,6 +30,17 @@ fn web_applications_get_public_reads_forms_tags_expiry_and_the_right_to_add() {
 }
 
 #[test]
+fn a_public_access_block_holds_also_against_moved_objects() {
+    check(|| S3Cluster::start(1, false).authenticated(), &["blocks"]);
+}
+
+#[test]
+fn a_node_like_minio_has_acls_only_on_request_and_guesses_no_host_name() {
+    let start = || S3Cluster::start_with(1, false, &["--s3-like-minio"]).authenticated();
+    check(start, &["like_minio"]);
+}
+
+#[test]
 fn the_overview_counts_the_buckets_once_there_are_any() {
     let s3 = S3Cluster::start(1, false);
     let overview = || http::get(&s3.cluster.clients()[0], "/").unwrap().1;

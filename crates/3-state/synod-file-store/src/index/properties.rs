@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use synod_base::wire;
 use synod_request::files::{FileInfo, directory_prefix};
-use synod_request::objects::property::{ACL, POLICY};
+use synod_request::objects::property::{ACL, OWNERSHIP, POLICY, PUBLIC_ACCESS_BLOCK};
 use synod_request::objects::{Bucket, Object, Properties, check_properties};
 use synod_storage::engine::EngineError;
 
@@ -17,7 +17,7 @@ use crate::records::{Section, end_of};
 /// What operators are told about a bucket that is public in some way, or has expiry rules.
 #[derive(Clone, Debug, Default)]
 pub struct BucketReport {
-    /// Its policy and ACL.
+    /// Its policy and ACL, and the settings that limit them.
     pub properties: Properties,
     /// The first paths that have an ACL.
     pub public_objects: Vec<String>,
@@ -46,15 +46,34 @@ impl Index {
     }
 
     /// Gives a file another path, which must be free.
+    ///
+    /// A public ACL does not pass a block in either direction: it would open the new bucket, or publish a
+    /// file that the old one has kept private.
     pub(super) fn relink(&mut self, file: FileInfo, path: String) -> Result<FileInfo, EngineError> {
         self.unlink(&file);
-        let (is_public, file) = (self.unlist_public(&file)?, FileInfo { path, ..file });
-        if is_public {
+        let is_public = self.unlist_public(&file)?;
+        let loses_acl = is_public
+            && top_directory(&file.path) != top_directory(&path)
+            && (self.blocks_acls(&file.path)? || self.blocks_acls(&path)?);
+        let file = FileInfo { path, ..file };
+        if loses_acl {
+            let mut object = describe(&self.records, file.clone())?;
+            object.attributes.properties.remove(ACL);
+            self.save_description(object)?;
+        } else if is_public {
             self.put_counted(Section::Public, file.path.as_bytes(), &file.path);
         }
         self.link(&file);
         self.record_arrival(file.id);
         Ok(file)
+    }
+
+    /// Whether the path's bucket has `BlockPublicAcls` or `IgnorePublicAcls`.
+    fn blocks_acls(&self, path: &str) -> Result<bool, EngineError> {
+        let Some(name) = top_directory(path) else { return Ok(false) };
+        let bucket: Option<Bucket> = self.records.get(Section::Buckets, directory_prefix(name))?;
+        let block = bucket.and_then(|mut own| own.properties.remove(PUBLIC_ACCESS_BLOCK));
+        Ok(block.is_some_and(|options| options.contains("PublicAcls")))
     }
 
     pub(super) fn list_if_public(&mut self, file: &FileInfo, properties: &Properties) {
@@ -100,7 +119,9 @@ impl Index {
             &from,
             None,
             |Bucket { name, mut properties, .. }| {
-                properties.retain(|name, _| name == ACL || name == POLICY);
+                properties.retain(|name, _| {
+                    [ACL, OWNERSHIP, POLICY, PUBLIC_ACCESS_BLOCK].contains(&name.as_str())
+                });
                 if !properties.is_empty() || self.expiries.contains_key(&name) {
                     let report = BucketReport { properties, ..BucketReport::default() };
                     all.insert(directory_prefix(&name), report);

@@ -80,6 +80,7 @@ impl Form {
 
 fn is_header(name: &str) -> bool {
     name.starts_with("x-amz-")
+        || name.starts_with("x-minio-")
         || matches!(name, "content-md5" | "if-match" | "if-none-match")
         || metadata::is_metadata(name)
 }

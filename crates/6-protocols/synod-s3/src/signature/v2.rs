@@ -6,8 +6,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use ring::hmac;
 
 use super::claim::{Proof, Signature, expired, mismatch, recent_time};
-use crate::operation::SUBRESOURCES;
-use crate::{Code, Request, Result};
+use crate::{Code, Request, Result, subresources};
 
 #[derive(Debug)]
 pub(super) struct Fields<'a> {
@@ -77,7 +76,8 @@ impl Fields<'_> {
             text.extend([name.as_bytes(), b":", &request.joined_header(name), b"\n"].concat());
         }
         text.extend(path.as_bytes());
-        let signed = request.query.iter().filter(|(name, _)| is_signed(name));
+        let signed =
+            request.query.iter().filter(|(name, _)| subresources::is_signed(request, name));
         for (index, (name, value)) in signed.enumerate() {
             let separator = if index == 0 { '?' } else { '&' };
             let equals = if value.is_empty() { "" } else { "=" };
@@ -85,11 +85,4 @@ impl Fields<'_> {
         }
         text
     }
-}
-
-fn is_signed(parameter: &str) -> bool {
-    SUBRESOURCES.contains(&parameter)
-        || crate::unset::SIGNED.contains(&parameter)
-        || matches!(parameter, "partNumber" | "versionId")
-        || parameter.starts_with("response-")
 }

@@ -1,7 +1,5 @@
 //! Signature version 4. Every region is accepted, so that clients need not be told one.
 
-use std::collections::BTreeMap;
-
 use ring::digest::{SHA256, digest};
 use ring::hmac::{self, HMAC_SHA256};
 use synod_base::readable::hex;
@@ -111,10 +109,14 @@ impl Fields<'_> {
 
     /// The canonical request, from its query on.
     fn after_path(&self, request: &Request) -> Result<Vec<u8>> {
-        let mut query = BTreeMap::new();
-        for (name, value) in request.query.iter().filter(|(name, _)| *name != SIGNATURE) {
-            query.insert(encode_component(name), encode_component(value));
+        let repeated = request.repeated.iter().map(|(name, value)| (name, value));
+        let mut query = Vec::new();
+        for (name, value) in request.query.iter().chain(repeated) {
+            if name != SIGNATURE {
+                query.push((encode_component(name), encode_component(value)));
+            }
         }
+        synod_base::sort::by(&mut query, Ord::cmp);
         let query = Vec::from_iter(query.iter().map(|(name, value)| format!("{name}={value}")));
         let mut text = query.join("&").into_bytes();
         for name in &self.signed_headers {

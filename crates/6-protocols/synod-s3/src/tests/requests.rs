@@ -14,11 +14,51 @@ fn a_bucket_in_the_host_name_is_used_only_below_a_known_domain() {
     for host in ["127.0.0.1:9000", "[::1]:1", "synod", "S3.own.test.", "own.test", "n.test:9000"] {
         assert_eq!(path(host).as_deref(), Some("a/k"), "{host}");
     }
-    for host in ["b.c.localhost:9000", "b.c.s3.own.test", "B.C.own.test"] {
+    for host in ["b.c.s3.own.test:9000", "B.C.own.test"] {
         assert_eq!(path(host).as_deref(), Some("b.c/a/k"), "{host}");
     }
-    for host in ["b.other.test", "b.synod", "b.127.0.0.1", "b.n.test", "notown.test", ".own.test"] {
+    for host in [
+        "b.other.test",
+        "b.localhost",
+        "b.synod",
+        "b.127.0.0.1",
+        "b.n.test",
+        "notown.test",
+        ".own.test",
+    ] {
         assert_eq!(path(host), None, "{host}");
+    }
+}
+
+#[test]
+fn only_known_parameters_select_an_operation_and_minios_extensions_are_not_ignored() {
+    use Operation::*;
+    let refused = Err(Code::NotImplemented);
+    for (head, expected) in [
+        ("GET /b/k?1700000000&t=&t=1&download&location=paris&session=1", Ok(GetObject)),
+        ("PUT /b/k?response-content-type=a&Content-Disposition=b&new", Ok(PutObject)),
+        ("DELETE /b/k?t=1&tagging", Ok(DeleteObjectTagging)),
+        ("GET /b/k?attributes=1", refused),
+        ("PUT /b/k?retention=1", refused),
+        ("PUT /b/k?policy", refused),
+        ("PUT /b/k?partNumber=1", refused),
+        ("DELETE /b?metadataTable", refused),
+        ("GET /b?events=s3:ObjectCreated:*&prefix=", refused),
+        ("GET /?events=s3:ObjectCreated:*", refused),
+        ("GET /b/k?lambdaArn=a", refused),
+        ("PUT /b/k\nx-amz-meta-snowball-auto-extract: true", refused),
+        ("PUT /b/k\nx-minio-source-mtime: 2020-01-01T00:00:00Z", refused),
+        ("GET /b/a.zip/k\nx-minio-extract: true", refused),
+        ("GET /b?prefix=a.zip/\nx-minio-extract: true", refused),
+        ("GET /b/a.zip\nx-minio-extract: true", Ok(GetObject)),
+        ("DELETE /b/k\nx-minio-force-delete: true", refused),
+        ("DELETE /b\nx-minio-force-delete: true", Ok(DeleteBucket)),
+        ("PUT /minio/admin/v3/add-user?accessKey=a", refused),
+        ("PUT /minio/admin/notes", Ok(PutObject)),
+        ("GET //k", Err(Code::InvalidBucketName)),
+    ] {
+        let found = Operation::of(&parse(head).unwrap().unwrap());
+        assert_eq!(found.map_err(|error| error.code), expected, "{head}");
     }
 }
 

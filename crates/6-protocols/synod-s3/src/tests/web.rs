@@ -3,7 +3,7 @@
 use base64::prelude::{BASE64_STANDARD, Engine};
 use synod_fuzz::Target;
 use synod_request::files::{ContentId, FileInfo, Layout, Version};
-use synod_request::objects::property::TAGS;
+use synod_request::objects::property::{PUBLIC_ACCESS_BLOCK, TAGS};
 use synod_request::objects::{Attributes, Multipart, Object};
 
 use super::*;
@@ -77,6 +77,24 @@ fn a_policy_with_any_part_that_cannot_be_enforced_is_refused() {
         ("b/p/", "other/"),
     ] {
         assert!(Policy::parse("b", POLICY.replacen(old, new, 1).as_bytes()).is_err(), "{new}");
+    }
+}
+
+#[test]
+fn a_public_access_block_is_stored_whole_or_refused() {
+    let parse = |options: &str| {
+        let root = "PublicAccessBlockConfiguration";
+        PublicAccessBlock::parse(format!("<{root}>{options}</{root}>").as_bytes())
+    };
+    let option = "<IgnorePublicAcls>true</IgnorePublicAcls>";
+    let block = parse(option).unwrap();
+    assert_eq!(block, PublicAccessBlock { ignores_acls: true, ..PublicAccessBlock::default() });
+    assert_eq!(
+        PublicAccessBlock::of(&[(PUBLIC_ACCESS_BLOCK.into(), block.stored())].into()),
+        block
+    );
+    for bad in [option.repeat(2), option.replace("true", "yes"), option.replace("Acls", "Lists")] {
+        assert_eq!(parse(&bad).unwrap_err().code, Code::MalformedXML, "{bad}");
     }
 }
 

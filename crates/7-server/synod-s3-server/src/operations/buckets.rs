@@ -3,11 +3,12 @@
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use synod_files::FileError;
-use synod_files::objects::property::ACL;
-use synod_files_server::OWNERSHIP;
+use synod_files::objects::property::{ACL, OWNERSHIP};
 use synod_s3::encoding::encode_path;
 use synod_s3::xml::{Document, Element, parsable};
-use synod_s3::{Code, CorsRules, Result, acl, check_bucket_name, dates, unset_setting};
+use synod_s3::{
+    Code, CorsRules, Request, Result, acl, check_bucket_name, dates, ownership, unset_setting,
+};
 
 use super::list::owner;
 use crate::body::RequestBody;
@@ -38,26 +39,24 @@ pub(super) async fn list(Call { request, objects, .. }: &Call) -> Result<Respons
 
 pub(super) async fn create(call: &mut Call, body: &mut RequestBody) -> Result<Response> {
     let (text, _reserved) = body.xml(call).await?;
-    let has_region = !text.is_empty()
-        && Element::parse(&text, "CreateBucketConfiguration")?
-            .text_of("LocationConstraint")
-            .is_some();
-    let name = &call.request.bucket;
-    let setting = match (acl::of_request(&call.request)?, call.request.header(OWNERSHIP)) {
-        (Some(_), Some(OWNER_ENFORCED)) => {
-            return Err(Code::InvalidRequest.because("BucketOwnerEnforced allows no public ACL"));
-        }
-        (None, Some(OWNER_ENFORCED)) => Some((OWNERSHIP, OWNER_ENFORCED.to_owned())),
-        (acl, _) => acl.map(|acl| (ACL, acl)),
-    };
-    let disables_acls = matches!(setting, Some((OWNERSHIP, _)));
+    let has_region = !text.is_empty() && has_region(&call.request, &text)?;
+    let (name, acl) = (&call.request.bucket, acl::of_request(&call.request)?);
+    let mut ownership = ownership::of_request(&call.request)?;
+    let disables_acls = ownership == Some(ownership::ENFORCED);
+    if disables_acls && acl.is_some() {
+        return Err(Code::InvalidRequest.because("BucketOwnerEnforced allows no public ACL"));
+    } else if let Some(own) = ownership
+        && call.acls.is_implied(own).await
+    {
+        ownership = None;
+    }
     // rclone creates the bucket before it uploads, even as a user with rights on only a part of it.
     let created = match call.objects.bucket(name).await {
-        Ok(old) if matches!(&setting, Some((ACL, acl)) if old.properties.get(ACL) != Some(acl)) => {
+        Ok(old) if acl.is_some() && old.properties.get(ACL) != acl.as_ref() => {
             return Err(Code::BucketAlreadyOwnedByYou.because("the bucket exists with another ACL"));
         }
         // The answer is a success, so ACLs must be disabled afterwards.
-        Ok(old) if disables_acls && !has_region && !old.properties.contains_key(OWNERSHIP) => {
+        Ok(old) if disables_acls && !has_region && !ownership::is_enforced(&old.properties) => {
             Ok(())
         }
         Ok(_) => Err(FileError::Exists(name.clone())),
@@ -66,9 +65,8 @@ pub(super) async fn create(call: &mut Call, body: &mut RequestBody) -> Result<Re
             call.objects.create_bucket(name).await
         }
     };
-    if created.is_ok()
-        && let Some((key, value)) = setting
-    {
+    for (key, value) in [(OWNERSHIP, ownership.map(str::to_owned)), (ACL, acl)] {
+        let Some(value) = value.filter(|_| created.is_ok()) else { continue };
         let set = call.objects.set_bucket_property(name, key, Some(value)).await.map_err(failed);
         set.map_err(|error| {
             let why = format!("the bucket exists, but {key} failed: {}", error.message);
@@ -87,6 +85,15 @@ pub(super) async fn create(call: &mut Call, body: &mut RequestBody) -> Result<Re
     }
 }
 
+fn has_region(request: &Request, body: &[u8]) -> Result<bool> {
+    match Element::parse(body, "CreateBucketConfiguration") {
+        Ok(root) => Ok(root.text_of("LocationConstraint").is_some()),
+        // This is an upload whose host name starts with a bucket that does not exist.
+        Err(_) if request.unknown_host.is_some() => Err(Code::NoSuchBucket.error()),
+        Err(error) => Err(error),
+    }
+}
+
 pub(super) async fn head(call: &Call) -> Result<Response> {
     call.objects.bucket(&call.request.bucket).await.map_err(failed)?;
     Ok([("x-amz-bucket-region", "us-east-1")].into_response())
@@ -95,7 +102,7 @@ pub(super) async fn head(call: &Call) -> Result<Response> {
 pub(super) async fn delete(call: &Call) -> Result<Response> {
     match call.objects.delete_bucket(&call.request.bucket).await {
         Ok(()) => Ok(empty(StatusCode::NO_CONTENT)),
-        Err(FileError::Exists(_)) => Err(Code::BucketNotEmpty.because("the bucket is not empty")),
+        Err(FileError::Exists(_)) => Err(Code::BucketNotEmpty.error()),
         Err(error) => Err(failed(error)),
     }
 }
@@ -106,19 +113,9 @@ pub(super) async fn default_of(call: &Call, setting: &'static str) -> Result<Res
     Ok(document(Document::new(setting)))
 }
 
-/// Reads or deletes a setting that Synod does not have, or that only CreateBucket sets.
+/// Reads or deletes a setting that Synod does not have.
 pub(super) async fn unset(call: &Call) -> Result<Response> {
-    let bucket = call.objects.bucket(&call.request.bucket).await.map_err(failed)?;
-    if call.request.parameter("ownershipControls").is_some()
-        && let Some(ownership) = bucket.properties.get(OWNERSHIP)
-    {
-        if !call.request.method.is_safe() {
-            return Err(Code::NotImplemented.because("a bucket's ownership cannot be changed"));
-        }
-        let mut xml = Document::new("OwnershipControls");
-        xml.element("Rule", |xml| _ = xml.text("ObjectOwnership", ownership));
-        return Ok(document(xml));
-    }
+    call.objects.bucket(&call.request.bucket).await.map_err(failed)?;
     match unset_setting(&call.request).filter(|_| call.request.method.is_safe()) {
         Some(answer) => answer.map(document),
         None => Ok(empty(StatusCode::NO_CONTENT)),
@@ -127,7 +124,7 @@ pub(super) async fn unset(call: &Call) -> Result<Response> {
 
 pub(super) async fn get_cors(call: &Call) -> Result<Response> {
     let bucket = call.objects.bucket(&call.request.bucket).await.map_err(failed)?;
-    let missing = || Code::NoSuchCORSConfiguration.because("the bucket has no CORS rules");
+    let missing = || Code::NoSuchCORSConfiguration.error();
     let xml = bucket.properties.get(CORS_PROPERTY).ok_or_else(missing)?;
     Ok(document(CorsRules::parse(xml.as_bytes())?.document()))
 }
@@ -147,5 +144,3 @@ pub(super) async fn delete_cors(call: &Call) -> Result<Response> {
 async fn set_cors(call: &Call, xml: Option<String>) -> Result<()> {
     call.objects.set_bucket_property(&call.request.bucket, CORS_PROPERTY, xml).await.map_err(failed)
 }
-
-const OWNER_ENFORCED: &str = "BucketOwnerEnforced";

@@ -84,7 +84,9 @@ impl Source {
     async fn open(call: &Call) -> Result<Source> {
         let range = |object: &Object| select(&call.request, object).unwrap_or_default();
         let path = source_path(call).await?;
-        let (object, download) = open(call, &path, &range).await?;
+        let (bucket, key) = path.split_once('/').unwrap_or_default();
+        let (object, download) =
+            open(call, &path, &range).await.map_err(|error| error.about(bucket, key))?;
         let Range { start, end } = select(&call.request, &object)?;
         Ok(Source { object, download, size_bytes: end - start })
     }

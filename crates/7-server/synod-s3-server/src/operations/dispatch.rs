@@ -1,7 +1,7 @@
 //! The function of each operation.
 
 use axum::response::Response;
-use synod_files::objects::property::{LIFECYCLE, POLICY, TAGS};
+use synod_files::objects::property::{LIFECYCLE, OWNERSHIP, POLICY, PUBLIC_ACCESS_BLOCK, TAGS};
 use synod_s3::{Operation, Result};
 
 use super::{buckets, copy, delete, form, get, list, multipart, properties, put};
@@ -39,6 +39,12 @@ pub(crate) async fn run(
         GetBucketPolicyStatus => properties::get_policy_status(&call).await,
         PutBucketPolicy => properties::put_policy(&mut call, body).await,
         DeleteBucketPolicy => properties::set(&call, POLICY, None).await,
+        GetPublicAccessBlock => properties::get_block(&call).await,
+        PutPublicAccessBlock => properties::put_block(&mut call, body).await,
+        DeletePublicAccessBlock => properties::set(&call, PUBLIC_ACCESS_BLOCK, None).await,
+        GetBucketOwnershipControls => properties::get_ownership(&call).await,
+        PutBucketOwnershipControls => properties::put_ownership(&mut call, body).await,
+        DeleteBucketOwnershipControls => properties::set(&call, OWNERSHIP, None).await,
         GetBucketLifecycle => properties::get_lifecycle(&call).await,
         PutBucketLifecycle => properties::put_lifecycle(&mut call, body).await,
         DeleteBucketLifecycle => properties::set(&call, LIFECYCLE, None).await,

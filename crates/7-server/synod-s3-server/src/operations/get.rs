@@ -115,12 +115,15 @@ fn select(request: &Request, object: &Object, part: Option<&Selection>) -> Resul
     let is_same =
         |seen: &str| seen == quoted(&attributes.etag) || seen == dates::http(file.modified_ms);
     let range = request.header("range").filter(|_| request.header("if-range").is_none_or(is_same));
+    // The last bytes of an empty object are all of it, which no Content-Range can express.
+    let range = range.filter(|range| file.size_bytes > 0 || !range.starts_with("bytes=-"));
     match (part, range.and_then(|range| parse_range(range, file.size_bytes))) {
         (Some(part), _) if part.of == file.id => Ok(part.clone()),
         (Some(_), _) => Err(unavailable(REPLACED)),
-        (None, Some(range)) if range.is_empty() => {
-            Err(Code::InvalidRange.because(format!("the object has {} bytes", file.size_bytes)))
-        }
+        (None, Some(bytes)) if bytes.is_empty() => Err(Code::InvalidRange
+            .because("The requested range is not satisfiable")
+            .with("ActualObjectSize", file.size_bytes)
+            .with("RangeRequested", range.unwrap_or_default())),
         (None, Some(range)) => selection(StatusCode::PARTIAL_CONTENT, range, None),
         (None, None) => {
             selection(StatusCode::OK, 0..file.size_bytes, Checksum::stored(&attributes.properties))
@@ -159,7 +162,7 @@ fn headers(request: &Request, object: &Object, selection: &Selection) -> Result<
 pub(super) fn read_failed(error: FileError) -> S3Error {
     match error {
         // Clients probe keys such as `dir//`, which no object can have.
-        FileError::Invalid(why) => Code::NoSuchKey.because(why),
+        FileError::Invalid(_) => Code::NoSuchKey.error(),
         FileError::Changed(_) | FileError::UploadClosed => unavailable(REPLACED),
         other => failed(other),
     }

@@ -2,11 +2,13 @@
 
 use axum::response::Response;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
-use synod_files::objects::{ListObjects, Object, ObjectPage};
-use synod_files::{ContentId, Version};
+use futures_util::future::try_join_all;
+use synod_files::objects::property::TAGS;
+use synod_files::objects::{ListObjects, Object, ObjectPage, Objects};
+use synod_files::{ContentId, FileError, Version};
 use synod_s3::encoding::{encode_path, quoted};
 use synod_s3::xml::Document;
-use synod_s3::{Code, Result, dates};
+use synod_s3::{Code, Operation, Request, Result, dates, metadata};
 
 use crate::call::Call;
 use crate::responses::{document, failed};
@@ -108,6 +110,12 @@ pub(super) async fn uploads(call: &Call) -> Result<Response> {
     Ok(listing.finish(xml, &prefixes))
 }
 
+/// Whether the request is MinIO's listing with metadata and tags.
+pub(crate) fn lists_metadata(operation: Operation, request: &Request) -> bool {
+    matches!(operation, Operation::ListObjectsV2 | Operation::ListObjectVersions)
+        && request.parameter("metadata") == Some("true")
+}
+
 /// Files have no owner but the cluster.
 pub(super) fn owner(xml: &mut Document) {
     xml.text("ID", "synod").text("DisplayName", "synod");
@@ -129,7 +137,8 @@ impl<'a> Listing<'a> {
         if !matches!(encoding, "" | "url") {
             return Err(Code::InvalidArgument.because("the only encoding-type is url"));
         }
-        let limit = call.request.number(limit_name)?.unwrap_or(MAX_ENTRIES).min(MAX_ENTRIES);
+        let max = if call.tag_reader.is_some() { MAX_ENTRIES_WITH_METADATA } else { MAX_ENTRIES };
+        let limit = call.request.number(limit_name)?.unwrap_or(max).min(max);
         Ok(Listing { call, prefix, delimiter, limit, is_encoded: encoding == "url" })
     }
 
@@ -142,11 +151,32 @@ impl<'a> Listing<'a> {
         };
         let mut page = self.call.objects.list(list).await.map_err(failed)?;
         page.next.take_if(|_| self.limit == 0);
+        if let Some(tag_reader) = &self.call.tag_reader {
+            for group in page.objects.chunks_mut(CONCURRENT_READS) {
+                let reads = Vec::from_iter(
+                    group.iter_mut().map(|object| self.add_properties(object, tag_reader)),
+                );
+                try_join_all(reads).await?;
+            }
+        }
         let mut xml = Document::new(root);
         xml.text("Name", &self.call.request.bucket)
             .text("MaxKeys", self.limit)
             .text("IsTruncated", page.next.is_some());
         Ok((xml, page))
+    }
+
+    /// The index lists objects without properties, and the right to list does not include them.
+    async fn add_properties(&self, listed: &mut Object, tag_reader: &Objects) -> Result<()> {
+        let path = &listed.file.path;
+        let Some(mut object) = readable(&self.call.objects, path).await? else { return Ok(()) };
+        let properties = &mut object.attributes.properties;
+        if properties.contains_key(TAGS) && readable(tag_reader, path).await?.is_none() {
+            properties.remove(TAGS);
+        }
+        properties.entry("content-type".into()).or_insert_with(|| metadata::DEFAULT_TYPE.into());
+        *listed = object;
+        Ok(())
     }
 
     fn describe(&self, Object { file, attributes, .. }: &Object, xml: &mut Document) {
@@ -155,6 +185,9 @@ impl<'a> Listing<'a> {
             .text("ETag", quoted(&attributes.etag))
             .text("Size", file.size_bytes)
             .text("StorageClass", "STANDARD");
+        if !attributes.properties.is_empty() {
+            metadata::describe(&attributes.properties, xml);
+        }
     }
 
     fn finish(&self, mut xml: Document, prefixes: &[String]) -> Response {
@@ -189,8 +222,19 @@ impl<'a> Listing<'a> {
     }
 }
 
+/// `None` if the sender may not read the object, or if it was deleted meanwhile.
+async fn readable(objects: &Objects, path: &str) -> Result<Option<Object>> {
+    match objects.head(path).await {
+        Err(FileError::NotFound(_) | FileError::Forbidden(_)) => Ok(None),
+        found => found.map(Some).map_err(failed),
+    }
+}
+
 fn key_of(path: &str) -> &str {
     path.split_once('/').map_or("", |(_, key)| key)
 }
 
 pub(super) const MAX_ENTRIES: u32 = 1000;
+/// An entry with metadata can have 8 KiB more.
+const MAX_ENTRIES_WITH_METADATA: u32 = 250;
+const CONCURRENT_READS: usize = 25;

@@ -13,3 +13,4 @@ mod put;
 
 pub(crate) use dispatch::run;
 pub(crate) use form::FormUpload;
+pub(crate) use list::lists_metadata;

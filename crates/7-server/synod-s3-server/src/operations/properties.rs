@@ -1,28 +1,31 @@
-//! Policies, expiry rules, ACLs and tags. Each is one property of the request's bucket or object.
+//! Policies, public access blocks, ownerships, expiry rules, ACLs and tags. Each is one property of the
+//! request's bucket or object.
 
 use axum::http::StatusCode;
 use axum::response::Response;
 use synod_files::objects::Properties;
-use synod_files::objects::property::{ACL, LIFECYCLE, POLICY, TAGS};
+use synod_files::objects::property::{
+    ACL, LIFECYCLE, OWNERSHIP, POLICY, PUBLIC_ACCESS_BLOCK, TAGS,
+};
 use synod_net::response::respond;
 use synod_s3::xml::{DECLARATION, Document};
-use synod_s3::{Code, Lifecycle, Policy, Result, Tags, acl};
+use synod_s3::{Code, Lifecycle, Policy, PublicAccessBlock, Result, Tags, acl, ownership};
 
 use super::get::read_failed;
 use crate::body::RequestBody;
 use crate::call::Call;
-use crate::responses::{document, empty, failed};
+use crate::responses::{document, empty, failed, set_header};
 
 pub(super) async fn get_policy(call: &Call) -> Result<Response> {
     let json = get(call).await?.remove(POLICY);
-    let json = json.ok_or_else(|| Code::NoSuchBucketPolicy.because("the bucket has no policy"))?;
+    let json = json.ok_or_else(|| Code::NoSuchBucketPolicy.error())?;
     Ok(respond(StatusCode::OK, "application/json", json))
 }
 
 pub(super) async fn get_policy_status(call: &Call) -> Result<Response> {
-    let policy = Policy::of(&call.request.bucket, &get(call).await?)?;
+    let policy = Policy::of(&call.request.bucket, &get(call).await?, call.acls.is_on_by_default)?;
     let mut xml = Document::new("PolicyStatus");
-    xml.text("IsPublic", !policy.describe().is_empty());
+    xml.text("IsPublic", policy.is_public());
     Ok(document(xml))
 }
 
@@ -32,20 +35,65 @@ pub(super) async fn put_policy(call: &mut Call, body: &mut RequestBody) -> Resul
     set(call, POLICY, Some(String::from_utf8_lossy(&text).into_owned())).await
 }
 
+pub(super) async fn get_block(call: &Call) -> Result<Response> {
+    let properties = get(call).await?;
+    if !properties.contains_key(PUBLIC_ACCESS_BLOCK) {
+        return Err(Code::NoSuchPublicAccessBlockConfiguration
+            .because("the bucket has no public access block"));
+    }
+    Ok(document(PublicAccessBlock::of(&properties).document()))
+}
+
+pub(super) async fn put_block(call: &mut Call, body: &mut RequestBody) -> Result<Response> {
+    let (text, _reserved) = body.xml(call).await?;
+    set(call, PUBLIC_ACCESS_BLOCK, Some(PublicAccessBlock::parse(&text)?.stored())).await?;
+    Ok(empty(StatusCode::OK))
+}
+
+pub(super) async fn get_ownership(call: &Call) -> Result<Response> {
+    let missing =
+        || Code::OwnershipControlsNotFoundError.because("the bucket has no ownership controls");
+    let name = get(call).await?.remove(OWNERSHIP).ok_or_else(missing)?;
+    Ok(document(ownership::document(&name)))
+}
+
+pub(super) async fn put_ownership(call: &mut Call, body: &mut RequestBody) -> Result<Response> {
+    let (text, _reserved) = body.xml(call).await?;
+    set(call, OWNERSHIP, Some(ownership::parse(&text)?.into())).await?;
+    Ok(empty(StatusCode::OK))
+}
+
 pub(super) async fn get_lifecycle(call: &Call) -> Result<Response> {
-    let missing = || Code::NoSuchLifecycleConfiguration.because("the bucket has no expiry rules");
-    let xml = get(call).await?.remove(LIFECYCLE).ok_or_else(missing)?;
-    Ok(respond(StatusCode::OK, "application/xml", format!("{DECLARATION}{xml}")))
+    let properties = get(call).await?;
+    let xml =
+        properties.get(LIFECYCLE).ok_or_else(|| Code::NoSuchLifecycleConfiguration.error())?;
+    let mut response = respond(StatusCode::OK, "application/xml", format!("{DECLARATION}{xml}"));
+    let size = properties.get(TRANSITION_SIZE).map_or(DEFAULT_TRANSITION_SIZE, String::as_str);
+    set_header(response.headers_mut(), TRANSITION_SIZE, size);
+    Ok(response)
 }
 
 pub(super) async fn put_lifecycle(call: &mut Call, body: &mut RequestBody) -> Result<Response> {
     let (text, _reserved) = body.xml(call).await?;
-    set(call, LIFECYCLE, Some(Lifecycle::parse(&text)?.into_xml())).await?;
-    Ok(empty(StatusCode::OK))
+    let rules = Lifecycle::parse(&text)?.into_xml();
+    let size = call.request.header(TRANSITION_SIZE).unwrap_or(DEFAULT_TRANSITION_SIZE);
+    let stored = (size != DEFAULT_TRANSITION_SIZE).then(|| size.to_owned());
+    let is_same_size = get(call).await?.remove(TRANSITION_SIZE) == stored;
+    set(call, LIFECYCLE, Some(rules)).await?;
+    if !is_same_size {
+        set(call, TRANSITION_SIZE, stored).await?;
+    }
+    let mut response = empty(StatusCode::OK);
+    set_header(response.headers_mut(), TRANSITION_SIZE, size);
+    Ok(response)
 }
 
+/// As S3 does, it reports the ACL that is in effect.
 pub(super) async fn get_acl(call: &Call) -> Result<Response> {
-    let name = get(call).await?.remove(ACL);
+    let mut name = get(call).await?.remove(ACL);
+    if name.is_some() && !call.acls.policy(&call.request.bucket).await?.obeys_acls() {
+        name = None;
+    }
     Ok(document(acl::document(name.as_deref())))
 }
 
@@ -58,6 +106,9 @@ pub(super) async fn put_acl(call: &mut Call, body: &mut RequestBody) -> Result<R
             return Err(Code::InvalidRequest.because("expected x-amz-acl or a body, not both"));
         }
     };
+    if name.is_some() {
+        call.acls.require(&call.request.bucket).await?;
+    }
     set(call, ACL, name).await?;
     Ok(empty(StatusCode::OK))
 }
@@ -65,7 +116,7 @@ pub(super) async fn put_acl(call: &mut Call, body: &mut RequestBody) -> Result<R
 pub(super) async fn get_tags(call: &Call) -> Result<Response> {
     let properties = get(call).await?;
     if call.request.key.is_empty() && !properties.contains_key(TAGS) {
-        return Err(Code::NoSuchTagSet.because("the bucket has no tags"));
+        return Err(Code::NoSuchTagSet.error());
     }
     Ok(document(Tags::of(&properties)?.document()))
 }
@@ -97,3 +148,8 @@ pub(super) async fn set(call: &Call, name: &str, value: Option<String>) -> Resul
     }
     Ok(empty(StatusCode::NO_CONTENT))
 }
+
+/// A header of expiry rules, and the property that keeps it. It has no effect without transitions, but
+/// Terraform waits until it reads back what it has sent.
+const TRANSITION_SIZE: &str = "x-amz-transition-default-minimum-object-size";
+const DEFAULT_TRANSITION_SIZE: &str = "all_storage_classes_128K";

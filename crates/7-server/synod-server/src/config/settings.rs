@@ -42,6 +42,8 @@ pub const S3_ACCESS_KEY: TypedSetting<String> = synod_s3_server::S3_ACCESS_KEY;
 pub const S3_SECRET_KEY: TypedSetting<String> = synod_s3_server::S3_SECRET_KEY;
 /// The buckets to create at the start, separated by commas.
 pub const S3_BUCKETS: TypedSetting<String> = synod_s3_server::S3_BUCKETS;
+/// Ignore S3 ACLs as MinIO does, unless a bucket's ownership enables them.
+pub const S3_LIKE_MINIO: TypedSetting<bool> = synod_s3_server::S3_LIKE_MINIO;
 /// Addresses to listen on for Consul clients.
 pub const LISTEN_CONSUL: TypedSetting<Vec<String>> = consul::LISTENER.addresses();
 /// Addresses to listen on for DNS queries.

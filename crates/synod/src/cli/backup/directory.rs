@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use synod_base::readable::counted;
 use synod_client::system_time_ms;
-use synod_files::objects::property::{ACL, LIFECYCLE, POLICY};
+use synod_files::objects::property::{ACL, LIFECYCLE, OWNERSHIP, POLICY, PUBLIC_ACCESS_BLOCK};
 use synod_files::objects::{
     Attributes, Bucket, Draft, Expect, MAX_DRAFT_FILES, Objects, Part, Properties, Publication,
 };
@@ -150,7 +150,11 @@ async fn copy_files(
     let copy = async |file: FileInfo| {
         let path = format!("{prefix}{}", &file.path[source.len()..]);
         if let Some(mut attributes) = directory.attributes(&file)? {
-            attributes.properties.retain(|name, _| name != ACL || source == target);
+            if attributes.properties.contains_key(ACL)
+                && (source != target || is_ignored(ACL, &directory.bucket_properties(&file)?))
+            {
+                attributes.properties.remove(ACL);
+            }
             return copy_object(files, directory, &file, &path, attributes).await;
         }
         let mut upload = files.create(&path).await?;
@@ -187,14 +191,31 @@ async fn buckets_to_copy(
         let Some((name, "")) = prefix.split_once('/') else { continue };
         let is_lost = name == bucket.name
             && matches!(objects.bucket(name).await, Err(FileError::NoBucket(_)));
-        for (key, what) in [(POLICY, "policy"), (ACL, "ACL"), (LIFECYCLE, "expiry rules")] {
-            if !is_lost && bucket.properties.remove(key).is_some() {
+        let ownership = (!is_enforced(&bucket.properties)).then_some((OWNERSHIP, "ownership"));
+        for (key, what) in SETTINGS.into_iter().chain(ownership) {
+            let is_wanted = is_lost && !is_ignored(key, &bucket.properties);
+            if !is_wanted && bucket.properties.remove(key).is_some() {
                 eprintln!("synod: warning: bucket {name} does not get the {what} from the backup");
             }
         }
         all.push(Bucket { name: name.into(), ..bucket });
     }
     Ok(all)
+}
+
+/// Whether a bucket with these properties gives no effect to ACLs, or to its policy. A restore leaves those
+/// out, because the protection may be missing in the target, or arrive there later than they do.
+fn is_ignored(key: &str, bucket: &Properties) -> bool {
+    let blocks = |option| bucket.get(PUBLIC_ACCESS_BLOCK).is_some_and(|own| own.contains(option));
+    match key {
+        ACL => blocks("IgnorePublicAcls") || is_enforced(bucket),
+        POLICY => blocks("RestrictPublicBuckets"),
+        _ => false,
+    }
+}
+
+fn is_enforced(bucket: &Properties) -> bool {
+    bucket.get(OWNERSHIP).is_some_and(|own| own == "BucketOwnerEnforced")
 }
 
 /// Keeps the properties that a target already has.
@@ -204,6 +225,7 @@ async fn copy_buckets(objects: &Objects, buckets: Vec<Bucket>) -> Outcome {
         if bucket.created_ms > 0 || !bucket.properties.is_empty() {
             ensure_bucket(objects, name).await?;
         }
+        // A public access block sorts after the policy and the ACL, which it would refuse.
         for (key, value) in bucket.properties {
             if !objects.bucket(name).await?.properties.contains_key(&key) {
                 objects.set_bucket_property(name, &key, Some(value)).await?;
@@ -286,4 +308,11 @@ fn prefix_of(word: &str) -> Result<String, Failure> {
     Ok(prefix)
 }
 
+/// The properties that only a lost bucket gets back, with their names in a warning.
+const SETTINGS: [(&str, &str); 4] = [
+    (POLICY, "policy"),
+    (ACL, "ACL"),
+    (LIFECYCLE, "expiry rules"),
+    (PUBLIC_ACCESS_BLOCK, "public access block"),
+];
 const MAX_UPLOADS: usize = 16;

@@ -33,11 +33,13 @@ fn no_acknowledged_write_is_lost_and_nodes_can_go_back_until_the_upgrade_is_fini
     let (backup, positions) = (tempfile::tempdir().unwrap(), writers.positions());
     cluster.address(1).cli(&format!("backups create {}", backup.path().display()));
 
+    protect_bucket(&cluster, 400);
     roll_back(&mut cluster, &writers);
     undelete(&|command| cluster.released_cli(1, command));
 
     upgrade(&mut cluster, &writers, [2, 0, 1]);
     finish(&mut cluster, &writers);
+    protect_bucket(&cluster, 200);
     let clients = cluster.stop_and_verify(writers);
 
     // The restored node uses the same MySQL shards.
@@ -53,6 +55,24 @@ fn no_acknowledged_write_is_lost_and_nodes_can_go_back_until_the_upgrade_is_fini
 fn undelete(cli: &dyn Fn(&str) -> String) {
     cli("tables undelete kept");
     assert_eq!(cli("tables get kept key"), "key\nrow\n");
+}
+
+/// A released node would ignore the block, and misread the ownership.
+fn protect_bucket(cluster: &Cluster, expected: u16) {
+    let send = |path: &str, body: &str| {
+        synod_testkit::http::send(&cluster.address(0).s3, "PUT", path, body).unwrap()
+    };
+    assert_eq!(send("/protected?x-amz-object-ownership=ObjectWriter", "").0, 200);
+    let ownership = "<OwnershipControls><Rule><ObjectOwnership>ObjectWriter</ObjectOwnership></Rule>\
+        </OwnershipControls>";
+    for (path, body) in [
+        ("/protected?publicAccessBlock", "<PublicAccessBlockConfiguration/>"),
+        ("/protected?ownershipControls", ownership),
+    ] {
+        let (status, text) = send(path, body);
+        assert_eq!(status, expected, "{path}: {text}");
+        assert_eq!(text.contains("synod upgrade finish"), expected == 400, "{path}: {text}");
+    }
 }
 
 /// The leader is first a released node, and then a new one.

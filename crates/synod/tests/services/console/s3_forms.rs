@@ -35,3 +35,21 @@ fn a_browser_uploads_through_a_form_and_shows_only_the_public_image() {
     let page = browser.value("document.documentElement.textContent");
     assert!(page.as_str().unwrap().contains("AccessDenied"), "{page}");
 }
+
+#[test]
+fn a_public_sound_file_plays_at_its_own_address() {
+    let Some(mut browser) = Chromium::start() else { return };
+    for s3 in [S3Cluster::start(1, false), S3Cluster::start(1, false).authenticated()] {
+        let Some(mut program) = required("boto3", python("boto3", "python/s3/sound.py")) else {
+            return;
+        };
+        s3.run(s3.configure(&mut program));
+        browser.open(&format!("{}/sounds/tone.wav?1700000000", s3.endpoint(0)));
+        let play = "void document.querySelector('video').play()";
+        browser.call("Runtime.evaluate", json!({ "expression": play, "userGesture": true }));
+        wait_for("the end of the sound", TIMEOUT, || {
+            assert_eq!(browser.value("document.querySelector('video').error?.code ?? 0"), 0);
+            (browser.value("document.querySelector('video').ended") == true).then_some(())
+        });
+    }
+}

@@ -14,10 +14,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use synod_archive::{BackupError, Part, Reader};
 use synod_base::{GroupId, Wire};
-use synod_file_store::{ChunkKey, ChunkPlace, Index, IndexQuery, Piece};
+use synod_file_store::{ChunkKey, ChunkPlace, Index, IndexQuery, Piece, top_directory};
 use synod_request::files::{Chunk, FileError, FileInfo, Page, directory_prefix};
 use synod_request::objects::{
-    self, Attributes, Bucket, BucketPage, ListObjects, Object, ObjectPage, ObjectQuery,
+    self, Attributes, Bucket, BucketPage, ListObjects, Object, ObjectPage, ObjectQuery, Properties,
 };
 use synod_storage::engine::{Engine, EngineError};
 use synod_tables::{FILE_CHUNKS_TABLE, FILE_INDEX_TABLE};
@@ -114,6 +114,12 @@ impl ExtractedDirectory {
             next = page.next;
         }
         Ok(all)
+    }
+
+    /// The properties of the file's bucket. Empty for a file in the root.
+    pub fn bucket_properties(&self, file: &FileInfo) -> Result<Properties, ExtractError> {
+        let Some(name) = top_directory(&file.path) else { return Ok(Properties::new()) };
+        Ok(self.query::<Bucket>(IndexQuery::Objects(ObjectQuery::Bucket(name.into())))?.properties)
     }
 
     /// The verified contents of a file, in order.

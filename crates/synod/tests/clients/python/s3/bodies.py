@@ -96,7 +96,7 @@ class Bodies(BucketTest):
     def test_bad_requests_get_their_codes(self) -> None:
         for suffix, headers, code in [
             ("?retention", {}, "NotImplemented"),
-            ("?unknown=1", {}, "NotImplemented"),
+            ("?retention=1", {}, "NotImplemented"),
             ("?uploadId=1", {}, "NotImplemented"),
             ("?partNumber=1&uploadId=x", {}, "NoSuchUpload"),
             ("?partNumber=10001&uploadId=1", {}, "InvalidArgument"),

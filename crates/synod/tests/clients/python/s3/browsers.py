@@ -38,5 +38,8 @@ class Pages(BucketTest):
     def test_a_stored_page_runs_on_neither_port(self) -> None:
         s3.put_object(**self.at(), Body=b"<p>", ContentType="text/html")
         self.assertEqual(send("GET", f"/{self.bucket}/k").headers["Content-Security-Policy"], "sandbox")
+        for kind, allowed in ("audio/wav", "sandbox allow-same-origin"), ("audio/wav,text/html", "sandbox"):
+            reply = send("GET", f"/{self.bucket}/k?response-content-type={kind}")
+            self.assertEqual(reply.headers["Content-Security-Policy"], allowed)
         file = send("GET", f"/synod/v1/files/{self.bucket}/k", to=os.environ["SYNOD_ENDPOINTS"])
         self.assertEqual([file.body, file.headers["Content-Type"]], [b"<p>", "application/octet-stream"])

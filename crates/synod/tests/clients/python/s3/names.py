@@ -51,6 +51,29 @@ class Names(BucketTest):
             self.assertEqual(Signed("PUT", f"/{self.bucket}/k", UNSIGNED, {"Host": host}).send(), code, host)
         self.assertEqual(Signed("GET", "/?list-type=2", UNSIGNED, {"Host": "absent.s3"}).send(b""), "NoSuchBucket")
 
+    def test_a_name_below_localhost_is_a_bucket_only_if_that_exists(self) -> None:
+        for host, method, path, body, code in [
+            ("objects", "PUT", f"/{self.bucket}/a", b"x", "200"),
+            ("s3.shop", "PUT", f"/{self.bucket}/b", b"x", "200"),
+            ("objects", "GET", "/", b"", "200"),
+            ("objects", "PUT", "/by-path", b"", "200"),
+            (self.bucket, "PUT", "/by-path/c", b"x", "200"),
+            ("by-host", "HEAD", "/", b"", "404"),
+            ("by-host", "GET", "/?list-type=2", b"", "NoSuchBucket"),
+            ("by-host", "PUT", "/photo.png", b"x", "NoSuchBucket"),
+            ("by-host", "PUT", "/", b"", "200"),
+            ("by-host", "PUT", "//photo.png", b"x", "200"),
+        ]:
+            request = Signed(method, path, UNSIGNED, {"Host": f"{host}.localhost:9000"})
+            self.assertEqual(request.send(body), code, (host, method, path))
+        self.assertEqual(self.keys(), ["a", "b", "by-path/c"])
+        s3.head_object(Bucket="by-host", Key="photo.png")
+
+    def test_a_signature_covers_each_value_of_a_repeated_parameter(self) -> None:
+        request = Signed("PUT", f"/{self.bucket}/k?t=2&t=1", UNSIGNED, {})
+        self.assertEqual(request.send(), "200")
+        self.assertEqual(send("PUT", request.request.url + "&t=3", b"", request.headers).code, "SignatureDoesNotMatch")
+
     def test_health_checks_need_no_key_and_hide_no_object(self) -> None:
         s3.create_bucket(Bucket="minio")
         s3.put_object(Bucket="minio", Key="health/live", Body=b"private")
@@ -75,7 +98,7 @@ class Names(BucketTest):
             self.assertEqual(list(call(Bucket=self.bucket)), ["ResponseMetadata"])
         self.assertEqual(send("GET", f"/{self.bucket}?logging").code, "AccessDenied")
         with self.fails("NotImplemented"):
-            s3.put_public_access_block(Bucket=self.bucket, PublicAccessBlockConfiguration={"BlockPublicAcls": True})
+            s3.put_bucket_website(Bucket=self.bucket, WebsiteConfiguration={"IndexDocument": {"Suffix": "a"}})
 
     def test_requests_as_javascript_and_curl_sign_them(self) -> None:
         request = AWSRequest("PUT", f"{ENDPOINT}/{self.bucket}/k?Content-Type=a%2Fb")

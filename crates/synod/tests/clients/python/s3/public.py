@@ -1,5 +1,6 @@
 """Policies and ACLs, on a cluster whose root has the password `pw`."""
 
+import json
 import os
 import subprocess
 
@@ -45,6 +46,19 @@ class Public(BucketTest):
         self.allow("DeleteObject", "/in/*")
         result = anybody.delete_objects(Bucket=self.bucket, Delete={"Objects": [{"Key": "in/k"}, {"Key": "k"}]})
         self.assertEqual([result["Deleted"], self.read()], [[{"Key": "in/k"}], b"secret"])
+
+    def test_a_public_listing_has_only_the_metadata_and_tags_that_are_public(self) -> None:
+        s3.put_object(**self.at(), Metadata={"team": "billing"}, Tagging="state=rejected")
+        statements = []
+        for action, keys, shown in [
+            ("ListBucket", "", [False, False]),
+            ("GetObject", "/*", [True, False]),
+            ("GetObjectTagging", "/*", [True, True]),
+        ]:
+            statements += json.loads(policy(action, self.bucket + keys))["Statement"]
+            s3.put_bucket_policy(Bucket=self.bucket, Policy=json.dumps({"Statement": statements}))
+            listing = send("GET", f"/{self.bucket}?list-type=2&metadata=true").body
+            self.assertEqual([word in listing for word in (b"<Key>k<", b"billing", b"rejected")], [True, *shown])
 
     def test_an_acl_belongs_to_one_version_of_one_object(self) -> None:
         data = os.urandom(3 * MIB)

@@ -1,0 +1,51 @@
+"""A node with `--s3-like-minio`, whose root has the password `pw`."""
+
+from bodies import UNSIGNED, Signed
+from support import BucketTest, s3, send, synod
+
+
+class LikeMinio(BucketTest):
+    def statuses(self, *keys: str) -> list[int]:
+        return [send("GET", f"/{self.bucket}/{key}").status for key in keys]
+
+    def test_no_way_of_uploading_publishes_until_the_owner_enables_acls(self) -> None:
+        self.bucket += "-acl"
+        s3.create_bucket(Bucket=self.bucket, ACL="public-read-write")
+        s3.put_object(**self.at(), ACL="public-read")
+        s3.copy_object(**self.at("copy"), CopySource=self.at(), ACL="public-read")
+        upload = self.at("parts")
+        upload["UploadId"] = s3.create_multipart_upload(**upload, ACL="public-read")["UploadId"]
+        part = {"PartNumber": 1, "ETag": s3.upload_part(**upload, PartNumber=1, Body=b"x")["ETag"]}
+        s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [part]})
+        form = s3.generate_presigned_post(self.bucket, "form", {"acl": "public-read"}, [{"acl": "public-read"}])
+        fields = (form["fields"] | {"file": "x"}).items()
+        body = "".join(f'--x\r\nContent-Disposition: form-data; name="{k}"\r\n\r\n{v}\r\n' for k, v in fields)
+        kind = {"Content-Type": "multipart/form-data; boundary=x"}
+        self.assertEqual(send("POST", form["url"], f"{body}--x--".encode(), kind).code, "204")
+        with self.fails("NotImplemented"):
+            s3.put_object_acl(**self.at(), ACL="public-read")
+        with self.fails("NotImplemented"):
+            s3.put_bucket_acl(Bucket=self.bucket, ACL="public-read")
+        s3.put_object_acl(**self.at(), ACL="private")
+        self.assertEqual(self.statuses("", "k", "copy", "parts", "form"), [403] * 5)
+
+        controls = {"Rules": [{"ObjectOwnership": "ObjectWriter"}]}
+        s3.put_bucket_ownership_controls(Bucket=self.bucket, OwnershipControls=controls)
+        s3.put_object(**self.at("new"), ACL="public-read")
+        self.assertEqual(self.statuses("new", "", "copy", "parts", "form"), [200] + [403] * 4)
+        s3.delete_bucket_ownership_controls(Bucket=self.bucket)
+        self.assertEqual(self.statuses("new"), [403])
+
+    def test_a_moved_object_is_public_only_where_acls_are_enabled(self) -> None:
+        site = f"{self.bucket}-site"
+        s3.create_bucket(Bucket=site, ObjectOwnership="BucketOwnerPreferred")
+        s3.put_object(Bucket=site, Key="k", ACL="public-read")
+        self.assertEqual(send("GET", f"/{site}/k").status, 200)
+        synod(f"files move {site}/k {self.bucket}/k --user root:pw")
+        self.assertEqual(self.statuses("k"), [403])
+
+    def test_a_bucket_in_both_the_host_name_and_the_path_is_refused(self) -> None:
+        host = {"Host": f"{self.bucket}.localhost"}
+        codes = [Signed("PUT", path, UNSIGNED, host).send() for path in ("/k", f"/{self.bucket}/k")]
+        self.assertEqual(codes, ["200", "InvalidRequest"])
+        self.assertEqual([own["Key"] for own in s3.list_objects(Bucket=self.bucket)["Contents"]], ["k"])
