@@ -70,6 +70,8 @@ pub use synod_net::tls::{AllowedNames, IdentityFiles, TlsError, TlsOptions, TlsR
 pub use synod_node::{Rules, Timing, Tuning};
 pub use synod_protocol as protocol;
 pub use synod_redis::RedisMode;
+#[doc(hidden)]
+pub use synod_s3_server::password_of_secret;
 pub use synod_worker::{
     Cancelling, JobsOptions, SubmitError, cancel_job, fix_topic_offsets, follow_job, local_stores,
     local_stores_with, read_job, read_jobs, retry_job, retry_job_with, stores_of_job, submit,
