@@ -173,14 +173,13 @@ impl Session<'_> {
         body: Bytes,
     ) -> Result<Vec<Bytes>, CloseReason> {
         if header.version < 4 {
-            let AddPartitionsToTxnRequest { transactional_id, producer_id, producer_epoch, topics } =
-                header.decode_body(body)?;
+            let request: AddPartitionsToTxnRequest = header.decode_body(body)?;
             let asked = TxnPartitions {
-                transactional_id,
-                producer_id,
-                producer_epoch,
+                transactional_id: request.transactional_id,
+                producer_id: request.producer_id,
+                producer_epoch: request.producer_epoch,
                 verify_only: false,
-                topics,
+                topics: request.topics,
             };
             let topics = self.add_partitions(&asked, header.version).await;
             let response = PartitionErrorsResponse { topics, ..Default::default() };
