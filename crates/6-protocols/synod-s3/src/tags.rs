@@ -45,6 +45,15 @@ impl Tags {
         Ok(tags)
     }
 
+    /// The tags in a `CreateBucketConfiguration`.
+    pub fn of_new_bucket(configuration: &Element) -> Result<Self> {
+        let mut tags = Tags::default();
+        for tag in configuration.all("Tags").flat_map(|list| &list.children) {
+            tags.add_element(tag, Self::MAX_OF_BUCKET)?;
+        }
+        Ok(tags)
+    }
+
     pub(crate) fn add_element(&mut self, tag: &Element, max_count: usize) -> Result<()> {
         let key = tag.text_of("Key").filter(|_| tag.children.len() <= 2);
         let key = key.ok_or_else(|| malformed("a Tag needs one Key and its Value"))?;

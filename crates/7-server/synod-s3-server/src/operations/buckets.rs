@@ -3,11 +3,11 @@
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use synod_files::FileError;
-use synod_files::objects::property::{ACL, OWNERSHIP};
+use synod_files::objects::property::{ACL, OWNERSHIP, TAGS};
 use synod_s3::encoding::encode_path;
 use synod_s3::xml::{Document, Element, parsable};
 use synod_s3::{
-    Code, CorsRules, Request, Result, acl, check_bucket_name, dates, ownership, unset_setting,
+    Code, CorsRules, Request, Result, Tags, acl, check_bucket_name, dates, ownership, unset_setting,
 };
 
 use super::list::owner;
@@ -39,7 +39,7 @@ pub(super) async fn list(Call { request, objects, .. }: &Call) -> Result<Respons
 
 pub(super) async fn create(call: &mut Call, body: &mut RequestBody) -> Result<Response> {
     let (text, _reserved) = body.xml(call).await?;
-    let has_region = !text.is_empty() && has_region(&call.request, &text)?;
+    let (has_region, tags) = configuration(&call.request, &text)?;
     let (name, acl) = (&call.request.bucket, acl::of_request(&call.request)?);
     let mut ownership = ownership::of_request(&call.request)?;
     let disables_acls = ownership == Some(ownership::ENFORCED);
@@ -55,6 +55,9 @@ pub(super) async fn create(call: &mut Call, body: &mut RequestBody) -> Result<Re
         Ok(old) if acl.is_some() && old.properties.get(ACL) != acl.as_ref() => {
             return Err(Code::BucketAlreadyOwnedByYou.because("the bucket exists with another ACL"));
         }
+        Ok(old) if tags.is_some() && old.properties.get(TAGS) != tags.as_ref() => {
+            return Err(Code::BucketAlreadyOwnedByYou.because("the bucket exists with other tags"));
+        }
         // The answer is a success, so ACLs must be disabled afterwards.
         Ok(old) if disables_acls && !has_region && !ownership::is_enforced(&old.properties) => {
             Ok(())
@@ -65,7 +68,7 @@ pub(super) async fn create(call: &mut Call, body: &mut RequestBody) -> Result<Re
             call.objects.create_bucket(name).await
         }
     };
-    for (key, value) in [(OWNERSHIP, ownership.map(str::to_owned)), (ACL, acl)] {
+    for (key, value) in [(OWNERSHIP, ownership.map(str::to_owned)), (ACL, acl), (TAGS, tags)] {
         let Some(value) = value.filter(|_| created.is_ok()) else { continue };
         let set = call.objects.set_bucket_property(name, key, Some(value)).await.map_err(failed);
         set.map_err(|error| {
@@ -85,9 +88,15 @@ pub(super) async fn create(call: &mut Call, body: &mut RequestBody) -> Result<Re
     }
 }
 
-fn has_region(request: &Request, body: &[u8]) -> Result<bool> {
+/// Whether the body of CreateBucket names a region, and its tags as they are stored.
+fn configuration(request: &Request, body: &[u8]) -> Result<(bool, Option<String>)> {
+    if body.is_empty() {
+        return Ok((false, None));
+    }
     match Element::parse(body, "CreateBucketConfiguration") {
-        Ok(root) => Ok(root.text_of("LocationConstraint").is_some()),
+        Ok(root) => {
+            Ok((root.text_of("LocationConstraint").is_some(), Tags::of_new_bucket(&root)?.stored()))
+        }
         // This is an upload whose host name starts with a bucket that does not exist.
         Err(_) if request.unknown_host.is_some() => Err(Code::NoSuchBucket.error()),
         Err(error) => Err(error),

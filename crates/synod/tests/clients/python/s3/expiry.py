@@ -31,6 +31,14 @@ class Expiry(BucketTest):
         self.assertEqual(found, [{"a": "b c&", "d": ""}, {"e": "f"}, {"é": "+="}])
         self.assertEqual(s3.list_objects_v2(Bucket=self.bucket, Prefix="k")["Contents"], before)
 
+    def test_a_new_bucket_gets_the_tags_in_its_configuration(self) -> None:
+        tags = [{"Key": "team", "Value": "web"}]
+        for _ in range(2):
+            s3.create_bucket(Bucket=f"{self.bucket}-new", CreateBucketConfiguration={"Tags": tags})
+        self.assertEqual(s3.get_bucket_tagging(Bucket=f"{self.bucket}-new")["TagSet"], tags)
+        with self.fails("BucketAlreadyOwnedByYou"):
+            s3.create_bucket(Bucket=self.bucket, CreateBucketConfiguration={"Tags": tags})
+
     def test_rules_delete_what_is_due_and_its_space_comes_back(self) -> None:
         size = 3 * MIB + 17
         s3.put_object(**self.at("tmp/large"), Body=os.urandom(size))
