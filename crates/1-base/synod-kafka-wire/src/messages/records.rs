@@ -112,7 +112,7 @@ messages! {
     ListedOffset {
         index: i32;
         error: ErrorCode;
-        _: Vec<i64>, [..=0] = |listed| Vec::from_iter((listed.offset >= 0).then_some(listed.offset));
+        _: Vec<i64>, [..=0] = |own| Vec::from_iter((own.offset >= 0).then_some(own.offset));
         timestamp: i64, [1..] = -1;
         offset: i64, [1..] = -1;
         leader_epoch: i32, [4..] = -1;

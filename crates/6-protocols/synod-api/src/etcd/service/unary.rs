@@ -4,7 +4,10 @@
 /// function that converts the reply. `async_trait` does not look into macros, so this writes its signature.
 /// After `by`, an entry may name a request extension whose function `narrow` first edits the reply.
 macro_rules! unary_calls {
-    ($($name:ident($in:ident) -> $out:ident: |$message:pat_param| $ask:expr, $reply:expr $(, by $extension:ty)?;)+) => {$(
+    ($(
+        $name:ident($in:ident) -> $out:ident:
+            |$message:pat_param| $ask:expr, $reply:expr $(, by $extension:ty)?;
+    )+) => {$(
         fn $name<'s: 'f, 'f>(
             &'s self,
             request: tonic::Request<pb::$in>,
