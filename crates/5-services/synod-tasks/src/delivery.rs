@@ -2,6 +2,8 @@
 //!
 //! One transaction writes the tasks and advances a cursor for each of their partitions. A cursor holds the
 //! last sequence number, and never expires. A task whose explicit ID is taken is skipped.
+//!
+//! If the queue has been upgraded since the commit, its tasks go on to its partition (`partitions/fired.rs`).
 
 use std::collections::BTreeMap;
 
@@ -9,12 +11,12 @@ use bytes::Bytes;
 use synod_base::{GroupId, Revision};
 use synod_client::{ClientError, Kv};
 use synod_request::RequestError;
-use synod_tables::TASK_CURSOR_PREFIX;
+use synod_tables::{QueueLayout, TASK_CURSOR_PREFIX};
 
 use crate::bundle::{self, MAX_BUNDLE_TASKS};
-use crate::keys::Keys;
+use crate::keys::{KeyKind, Keys};
 use crate::names::{self, WRITES_PER_NAME};
-use crate::queue::{TaskError, size_of};
+use crate::queue::{Queue, TaskError, size_of};
 use crate::record::TaskRecord;
 use crate::txn::{Change, CommitOutcome, MAX_BATCH_BYTES, decode, read_each};
 
@@ -23,6 +25,8 @@ pub struct TaskDelivery {
     queue: String,
     /// As last seen: the mod revision and the value.
     cursors: BTreeMap<GroupId, (Revision, Option<u64>)>,
+    /// As last seen. Each transaction requires it to be unchanged.
+    layout: Option<QueueLayout>,
     /// Of one transaction. It shrinks if the store has lower limits than the default.
     max_tasks: usize,
 }
@@ -34,7 +38,8 @@ impl TaskDelivery {
     /// It accesses nothing yet.
     #[must_use]
     pub fn new(queue: &str) -> Self {
-        TaskDelivery { queue: queue.into(), cursors: BTreeMap::new(), max_tasks: usize::MAX }
+        let (cursors, max_tasks) = (BTreeMap::new(), usize::MAX);
+        TaskDelivery { queue: queue.into(), cursors, layout: None, max_tasks }
     }
 
     /// The ID of an unnamed task. Tasks that are due at the same time run in the order of their IDs, and
@@ -58,10 +63,19 @@ impl TaskDelivery {
                 return Ok(());
             }
             let count = tasks.len().min(self.max_tasks);
-            let (change, named, lasts) = self.first_change(&tasks[..count], now_ms);
-            let queue_keys = Keys::of(&self.queue);
-            let (mut change, leases) =
-                Box::pin(names::put_new(kv, &queue_keys, change, &named, now_ms)).await?;
+            let layout = self.layout(kv).await?;
+            let (change, is_upgraded) =
+                (layout.if_storage_unchanged().into(), layout.partitioned().is_some());
+            let (mut change, leases, lasts) = if is_upgraded {
+                let (change, lasts) = Box::pin(self.put_fired(kv, change, &tasks[..count])).await?;
+                (change, Vec::new(), lasts)
+            } else {
+                let (change, named, lasts) = self.first_change(change, &tasks[..count], now_ms);
+                let queue_keys = Keys::of(&self.queue);
+                let (change, leases) =
+                    Box::pin(names::put_new(kv, &queue_keys, change, &named, now_ms)).await?;
+                (change, leases, lasts)
+            };
             let keys = Vec::from_iter(lasts.keys().map(|group| self.cursor_key(*group)));
             for (key, (group, last)) in keys.iter().zip(&lasts) {
                 change = change.if_unchanged(key, self.cursors[group].0).put(key.clone(), last);
@@ -74,8 +88,11 @@ impl TaskDelivery {
                 Ok((CommitOutcome::Committed, written)) => {
                     let advanced = |(group, last)| (group, (written[0], Some(last)));
                     self.cursors.extend(lasts.into_iter().map(advanced));
+                    if is_upgraded {
+                        Box::pin(Queue::new(kv, &self.queue)?.import_all_fired()).await?;
+                    }
                 }
-                Ok(_) => self.cursors.clear(),
+                Ok(_) => (self.cursors, self.layout) = Default::default(),
                 Err(ClientError::Request(RequestError::TooLarge | RequestError::Refused(_)))
                     if count > 1 =>
                 {
@@ -84,6 +101,14 @@ impl TaskDelivery {
                 Err(error) => return Err(error.into()),
             }
         }
+    }
+
+    async fn layout<K: Kv>(&mut self, kv: &K) -> Result<QueueLayout, ClientError> {
+        if let Some(known) = &self.layout {
+            return Ok(known.clone());
+        }
+        let records = read_each(kv, &QueueLayout::keys(&self.queue)).await?;
+        Ok(self.layout.insert(QueueLayout::decode(&self.queue, &records)).clone())
     }
 
     async fn read_cursors<K: Kv>(
@@ -108,6 +133,7 @@ impl TaskDelivery {
     /// the last sequence number of each partition.
     fn first_change(
         &self,
+        change: Change,
         tasks: &[SequencedTask],
         now_ms: u64,
     ) -> (Change, Vec<TaskRecord>, BTreeMap<GroupId, u64>) {
@@ -135,11 +161,43 @@ impl TaskDelivery {
             tasks.chunks(MAX_BUNDLE_TASKS)
         });
         let change =
-            bundles.fold(Change::default(), |all, some| bundle::put(all, &keys, some, now_ms));
+            bundles.fold(change, |all, some| bundle::put(all, &keys, some, now_ms));
         (change, named, lasts)
+    }
+
+    /// Like `first_change`, for an upgraded queue. Its partition skips the IDs that are taken there.
+    async fn put_fired<K: Kv>(
+        &self,
+        kv: &K,
+        mut change: Change,
+        tasks: &[SequencedTask],
+    ) -> Result<(Change, BTreeMap<GroupId, u64>), ClientError> {
+        let (keys, mut bytes) = (Keys::of(&self.queue), 0);
+        let fitting = tasks.iter().take(MAX_FIRED).take_while(|(.., task)| {
+            bytes += size_of(task);
+            bytes < MAX_BATCH_BYTES
+        });
+        let tasks = &tasks[..fitting.count().max(1)];
+        let keys_of = |task: &TaskRecord| {
+            [KeyKind::Fired, KeyKind::Name].map(|kind| keys.one(kind, &task.id))
+        };
+        let wanted = Vec::from_iter(tasks.iter().flat_map(|(.., task)| keys_of(task)));
+        let found = read_each(kv, &wanted).await?;
+        let mut taken = Vec::from_iter(found.into_iter().map(|found| found.key));
+        for (.., task) in tasks {
+            let [fired, name] = keys_of(task);
+            if !taken.contains(&fired) && !taken.contains(&name) {
+                change = change.put(fired.clone(), task);
+                taken.push(fired);
+            }
+        }
+        Ok((change, tasks.iter().map(|(group, sequence, _)| (*group, *sequence)).collect()))
     }
 
     fn cursor_key(&self, group: GroupId) -> Bytes {
         format!("{TASK_CURSOR_PREFIX}{}/{}", self.queue, group.0).into()
     }
 }
+
+/// With their cursors, they fit in a transaction's 128 operations.
+const MAX_FIRED: usize = 32;

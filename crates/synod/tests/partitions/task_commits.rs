@@ -4,8 +4,9 @@
 use std::time::Duration;
 
 use synod::client::{Remote, RemoteOptions};
-use synod::tables::{FailedStep, Scheme, TableError, Tables, Transaction, TxnTask};
+use synod::tables::{FailedStep, GroupId, Scheme, TableError, Tables, Transaction, TxnTask};
 use synod::tasks::{Limits, NewTask, Queue, Task, TaskStatus, WorkerOptions};
+use synod_tasks::{TaskDelivery, TaskRecord};
 use synod_testkit::cluster::Cluster;
 use synod_testkit::{TIMEOUT, refused, succeed};
 
@@ -199,6 +200,63 @@ async fn a_client_that_has_used_the_keys_follows_an_upgrade_at_once() {
         assert_eq!(node.run("get synod/tasks/q/ready/ --prefix").is_empty(), is_upgraded);
         assert_eq!(node.run_all().await.len(), 2);
         node.queue.upgrade().await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn the_tasks_in_an_outbox_follow_an_upgrade() {
+    let node = Node::start().await;
+    node.run(r#"put synod/tasks/q/storage {"in":"keys"}"#);
+    let (mut delivery, mut sequence) = (TaskDelivery::new("q"), 0);
+    let mut deliver = async |ids: &[&str]| {
+        let tasks = ids.iter().map(|id| {
+            sequence += 1;
+            let (is_named, payload) = (!id.contains('@'), format!("{id} {sequence}"));
+            let task = TaskRecord { id: (*id).into(), is_named, payload, ..TaskRecord::default() };
+            (GroupId(9), sequence, TaskRecord { attempts: 1, ..task })
+        });
+        delivery.deliver(&node.remote, tasks.collect(), 0).await.unwrap();
+    };
+    deliver(&["before"]).await;
+    assert_eq!(node.run_all().await, ["before 1"]);
+    node.run("tasks upgrade q");
+    node.run("tasks submit q submitted --id after");
+
+    deliver(&["before", "after", "new", "new", "9-6@0"]).await;
+    assert_eq!(node.run("get synod/tasks/q/ready/ --prefix"), "");
+    assert_eq!(node.queue.counts().await.unwrap().ready, 3);
+    let result = node.remote.commit_transaction(enqueue(TxnTask::new("").id("new"))).await.unwrap();
+    assert_eq!(result.duplicates, in_q("new"));
+    let mut payloads = node.run_all().await;
+    payloads.sort();
+    assert_eq!(payloads, ["9-6@0 6", "new 4", "submitted"]);
+}
+
+#[tokio::test]
+async fn a_worker_ends_an_attempt_that_its_transaction_has_not_finished() {
+    let node = Node::start().await;
+    for id in ["finished", "refused", "other"] {
+        node.run(&format!("tasks submit q payload --id {id}"));
+    }
+    let handle = |task: Task| {
+        let (remote, mut finish) = (node.remote.clone(), task.completion("q").result("by the step"));
+        async move {
+            finish.attempt += u32::from(task.id == "other");
+            let most = i64::from(task.id != "refused");
+            let txn = Transaction::default().add("rows", task.id, 1, ..=most).finish(finish);
+            drop(remote.commit_transaction(txn).await);
+            Ok("by the worker".to_owned())
+        }
+    };
+    let last = async {
+        while node.queue.result("other").await.unwrap().is_none() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    let work = node.queue.work_with_results(WorkerOptions::default(), handle, last);
+    tokio::time::timeout(TIMEOUT, work).await.unwrap().unwrap();
+    for (id, result) in [("finished", "step"), ("refused", "worker"), ("other", "worker")] {
+        assert_eq!(node.queue.result(id).await.unwrap(), Some(format!("by the {result}")));
     }
 }
 

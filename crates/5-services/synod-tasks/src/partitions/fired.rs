@@ -1,4 +1,5 @@
-//! Brings the task of a schedule to the queue's first partition.
+//! Brings the task of a schedule to the queue's first partition. A task that was in an outbox during the
+//! queue's upgrade takes the same way.
 //!
 //! The schedule and the partition cannot be written together. So the task first gets a key under `fired/`,
 //! where no worker claims it. From there, anybody can import it, which may be repeated, and then delete that
@@ -10,10 +11,18 @@ use synod_request::tasks::{Command, Item};
 
 use super::calls::to_queued;
 use crate::damaged::{quarantine, task_in};
+use crate::keys::KeyKind;
 use crate::queue::{Queue, TaskError};
-use crate::txn::Change;
+use crate::txn::{Change, read};
 
 impl<K: Kv> Queue<K> {
+    pub(crate) async fn import_all_fired(&self) -> Result<(), TaskError> {
+        for found in read(&self.kv, self.keys.range(KeyKind::Fired), 0).await? {
+            Box::pin(self.import_fired(&found)).await?;
+        }
+        Ok(())
+    }
+
     /// Takes a key under `fired/` the rest of the way. Several callers may run it at once.
     pub(crate) async fn import_fired(&self, found: &KeyValue) -> Result<(), TaskError> {
         let Queue { kv, keys, partitions, .. } = self;
