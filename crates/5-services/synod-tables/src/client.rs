@@ -129,6 +129,7 @@ pub trait Tables: Clone + Send + Sync + 'static {
             || txn.tasks.iter().any(|(_, task)| task.requires_new);
         let wants_task_ids = txn.has_named_tasks() || !txn.cancellations.is_empty();
         let only = txn.fallible_steps().next().filter(|_| !wants_failed_step).map(|own| own.1);
+        let finish = txn.finished_task().cloned();
         let ask = Ask::commit(Transaction { wants_failed_step, wants_task_ids, ..txn });
         async move {
             let result = match self.ask(ask).await? {
@@ -136,6 +137,9 @@ pub trait Tables: Clone + Send + Sync + 'static {
                 Reply::Txn(result) => TransactionResult::of_plain(result),
                 _ => return Err(TableError::unexpected()),
             };
+            if let Some(finish) = finish.filter(|_| result.succeeded) {
+                finish.on_committed();
+            }
             let failed = result.failed.or(only).filter(|_| !result.succeeded);
             Ok(TransactionResult { failed, ..result })
         }

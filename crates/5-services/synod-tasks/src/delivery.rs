@@ -160,8 +160,7 @@ impl TaskDelivery {
             synod_base::sort::by(tasks, |one, other| one.id.cmp(&other.id));
             tasks.chunks(MAX_BUNDLE_TASKS)
         });
-        let change =
-            bundles.fold(change, |all, some| bundle::put(all, &keys, some, now_ms));
+        let change = bundles.fold(change, |all, some| bundle::put(all, &keys, some, now_ms));
         (change, named, lasts)
     }
 

@@ -396,14 +396,19 @@ impl<K: Kv> Worker<'_, K> {
         F: Fn(Task) -> R,
         R: Future<Output = Result<String, TaskFailure>> + Send + 'static,
     {
-        let execution = handle(held.task.clone().into());
+        let task = Task::from(held.task.clone());
+        let execution = task.completion(self.queue.partitions.queue()).observe(handle(task));
         let (queue, task, lease) = (self.queue.clone(), held.clone(), self.lease);
         let execution = self.tasks.spawn(async move {
-            let outcome = tokio::select! {
+            let (outcome, is_finished) = tokio::select! {
                 biased;
-                outcome = execution => outcome,
-                reason = interruption(&queue, &task) => Err(reason.into()),
+                observed = execution => observed,
+                reason = interruption(&queue, &task) => (Err(reason.into()), false),
             };
+            if is_finished && task.has_features() {
+                // Its partition was part of the commit.
+                return Some(true);
+            }
             loop {
                 match queue.record(&task, lease, &outcome).await {
                     // While the lease is alive, only this worker can record the outcome.

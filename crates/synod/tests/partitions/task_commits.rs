@@ -239,7 +239,8 @@ async fn a_worker_ends_an_attempt_that_its_transaction_has_not_finished() {
         node.run(&format!("tasks submit q payload --id {id}"));
     }
     let handle = |task: Task| {
-        let (remote, mut finish) = (node.remote.clone(), task.completion("q").result("by the step"));
+        let (remote, mut finish) =
+            (node.remote.clone(), task.completion("q").result("by the step"));
         async move {
             finish.attempt += u32::from(task.id == "other");
             let most = i64::from(task.id != "refused");

@@ -1,5 +1,7 @@
 //! [`TxnFinish`]: the attempt of a task that a transaction ends.
 
+use std::cell::Cell;
+
 use synod_base::{LeaseId, wire};
 use synod_request::tasks::MAX_RESULT_BYTES;
 
@@ -44,6 +46,22 @@ impl TxnFinish {
         TxnFinish { result: result.into(), ..self }
     }
 
+    /// Runs the handler of this attempt. Also returns whether it has committed a transaction that finishes
+    /// the attempt. It does not notice one in another Tokio task.
+    #[doc(hidden)]
+    pub async fn observe<T>(self, handler: impl Future<Output = T>) -> (T, bool) {
+        let observed =
+            async { (handler.await, OBSERVED.with(|(_, is_finished)| is_finished.get())) };
+        OBSERVED.scope((self, Cell::new(false)), observed).await
+    }
+
+    /// The transaction that finishes this attempt has committed.
+    pub(crate) fn on_committed(self) {
+        let attempt = self.result("");
+        let _in_a_handler_or_not =
+            OBSERVED.try_with(|(observed, flag)| flag.set(flag.get() || *observed == attempt));
+    }
+
     pub(super) fn check(&self) -> Result<(), TableError> {
         check_task_name("a queue name", &self.queue)?;
         check_existing_id(&self.id)?;
@@ -51,6 +69,10 @@ impl TxnFinish {
             format!("a task's result exceeds the limit of {MAX_RESULT_BYTES} bytes")
         })
     }
+}
+
+tokio::task_local! {
+    static OBSERVED: (TxnFinish, Cell<bool>);
 }
 
 wire!(struct TxnFinish { queue, id, attempt, due_ms, result });

@@ -26,6 +26,7 @@ pub(super) struct TransactionCache {
     /// The unused transaction numbers, by primary.
     numbers: Mutex<BTreeMap<GroupId, Range<u64>>>,
     commits: Mutex<commits::UnsentCommits>,
+    ended: Mutex<commits::EndedCommits>,
     topics: messages::TopicCache,
     /// Held while the shared table is created.
     creating: tokio::sync::Mutex<()>,
