@@ -108,7 +108,8 @@ fn a_kafka_client_is_told_only_of_brokers_with_its_listener_and_reaches_every_pa
     }
 
     let all = Connection::open(&network.address(0, INSIDE)).call(&MetadataRequest::default());
-    let hidden = all.brokers.iter().find(|own| own.port == network.port(2, INSIDE).into()).unwrap();
+    let port = i32::from(network.port(2, INSIDE));
+    let hidden = all.brokers.iter().find(|broker| broker.port == port).unwrap();
     let assignments = vec![ReplicaAssignment { index: 0, broker_ids: vec![hidden.node_id] }];
     let topics = vec![CreatableTopic { name: "t".into(), assignments, ..Default::default() }];
     let mut outside = Connection::open(&network.address(0, OUTSIDE));

@@ -2,6 +2,9 @@
 //! encodings against Kafka's schemas.
 
 use synod::topics::kafka::batch::Producer;
+use synod_kafka_wire::messages::{
+    AddPartitionsToTxnV4Request, ApiVersionsV5Request, TxnPartitions,
+};
 use synod_kafka_wire::{message_set, topic_id};
 
 use super::*;
