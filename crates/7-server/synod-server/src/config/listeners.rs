@@ -19,12 +19,12 @@ pub(super) fn pair_client_addresses(
     let has_names =
         listen.iter().chain(&advertise).any(|url| Endpoint::parse(url, &[]).name.is_some());
     // As in etcd, every client is then told all addresses.
-    if !has_names && (listen.len() != advertise.len() || listen.len() == 1) {
+    if !has_names {
         return Ok(());
     }
     let mut endpoints = Endpoint::pair(&listen, &advertise, &[])
         .map_err(|why| Invalid(format!("--listen-client and --advertise-client: {why}")))?;
-    for Endpoint { url, advertised, .. } in endpoints.iter_mut().filter(|_| has_names) {
+    for Endpoint { url, advertised, .. } in &mut endpoints {
         // The name had the place of the scheme, which etcd's clients need.
         if let Some(advertised) = advertised.as_mut().filter(|own| !own.contains("://")) {
             advertised

@@ -130,11 +130,14 @@ fn the_file_takes_one_advertised_address_or_a_list() {
 }
 
 #[test]
-fn client_addresses_pair_up_if_each_listener_has_one() {
-    for (advertise, paired_count) in [("x:1", 0), ("x:1,y:2", 2), ("x:1,y:2,z:3", 0)] {
-        let flags = ["--listen-client=a:1,b:2", "--advertise-client", advertise];
+fn client_addresses_pair_up_only_with_names() {
+    for (listen, advertise, urls, paired_count) in [
+        ("a:1,b:2", "x:1,y:2", "x:1,y:2", 0),
+        ("IN://a:1,OUT://b:2", "OUT://y:2,IN://x:1", "http://x:1,http://y:2", 2),
+    ] {
+        let flags = ["--listen-client", listen, "--advertise-client", advertise];
         let (options, extra) = read("", &flags).unwrap();
-        assert_eq!(options.advertise_client.join(","), advertise);
+        assert_eq!(options.advertise_client.join(","), urls);
         assert_eq!(extra.client_endpoints.len(), paired_count);
     }
 }
