@@ -22,14 +22,17 @@ pub struct RootKey {
 }
 
 /// Credentials and settings for other servers. They must not reach this node, or lead a client past it.
-pub const REMOVED: [&str; 19] = [
+pub const REMOVED: [&str; 22] = [
     "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS",
     "AWS_SECURITY_TOKEN",
     "AWS_SESSION_TOKEN",
+    "CONSUL_HTTP_AUTH",
     "CONSUL_HTTP_SSL",
     "CONSUL_HTTP_TOKEN",
+    "CONSUL_HTTP_TOKEN_FILE",
     "ETCDCTL_CACERT",
     "ETCDCTL_CERT",
+    "ETCDCTL_DISCOVERY_SRV",
     "ETCDCTL_KEY",
     "ETCDCTL_PASSWORD",
     "ETCDCTL_USER",

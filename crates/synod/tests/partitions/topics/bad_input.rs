@@ -76,7 +76,8 @@ fn random_requests_of_every_api_leave_the_node_serving() {
             match client.0.shutdown(std::net::Shutdown::Write).ok().and_then(|()| client.receive())
             {
                 Some(_) => answered += 1,
-                None => assert_ne!(api.key, ApiVersionsRequest::KEY),
+                // Only version 5 of ApiVersions has a body that the broker reads.
+                None => assert!(api.key != ApiVersionsRequest::KEY || version == 5),
             }
             client = Connection::open(&brokers.addresses[0]);
         }
