@@ -2,18 +2,39 @@
 //!
 //! The cluster owns all objects, so an ACL can only make something public. Users get their rights from roles.
 
+use hyper::header::HeaderName;
 use synod_request::objects::property::ACL;
 
 use crate::xml::{Document, Element};
 use crate::{Code, Request, Result, S3Error};
 
-/// The ACL in the header `x-amz-acl`.
+/// The ACL in the header `x-amz-acl`. Fails if the request has grants.
 pub fn of_request(request: &Request) -> Result<Option<String>> {
+    if request.headers.iter().any(|(name, value)| is_grant(name) && !value.is_empty()) {
+        return Err(unsupported());
+    }
     match request.header(ACL).unwrap_or_default() {
         "" | "private" | "bucket-owner-read" | "bucket-owner-full-control" => Ok(None),
         name @ (PUBLIC_READ | PUBLIC_READ_WRITE) => Ok(Some(name.into())),
         _ => Err(unsupported()),
     }
+}
+
+/// Whether the request's headers have a canned ACL or a grant.
+pub fn is_in(request: &Request) -> bool {
+    request.headers.keys().any(|name| name == ACL || is_grant(name))
+}
+
+/// Removes those headers. The request's signature must have been verified.
+pub fn remove_from(request: &mut Request) {
+    let names = request.headers.keys().filter(|name| *name == ACL || is_grant(name));
+    for name in Vec::from_iter(names.cloned()) {
+        request.headers.remove(name);
+    }
+}
+
+fn is_grant(name: &HeaderName) -> bool {
+    name.as_str().starts_with("x-amz-grant-")
 }
 
 /// The canned ACL that an `AccessControlPolicy` is equal to.

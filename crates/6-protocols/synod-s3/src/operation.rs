@@ -3,7 +3,7 @@
 //! A feature that Synod lacks is refused: `PUT key?retention` taken for an upload would destroy the object,
 //! and an ignored request for encryption would mislead its sender.
 
-use crate::{Code, Request, Result, acl, check_version, minio, subresources, unset};
+use crate::{Code, Request, Result, check_version, minio, subresources, unset};
 
 /// Named as in Amazon's API reference.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -159,7 +159,6 @@ fn check_headers(request: &Request) -> Result<()> {
     for (name, value) in &request.headers {
         let is_supported = match (name.as_str(), value.as_bytes()) {
             (_, b"") => true,
-            ("x-amz-acl", _) => acl::of_request(request).is_ok(),
             ("x-amz-storage-class", value) => matches!(value, b"STANDARD" | b"REDUCED_REDUNDANCY"),
             ("x-amz-bucket-object-lock-enabled", value) => value.eq_ignore_ascii_case(b"false"),
             ("x-amz-if-match-size" | "x-amz-if-match-last-modified-time", _) => {
@@ -167,7 +166,7 @@ fn check_headers(request: &Request) -> Result<()> {
                     && !request.key.is_empty()
                     && subresources::of(request).is_empty()
             }
-            ("content-range", _) => false,
+            ("content-range", _) => request.method.is_safe(),
             (name, _) => !UNSUPPORTED_PREFIXES.iter().any(|prefix| name.starts_with(prefix)),
         };
         if !is_supported {
@@ -183,7 +182,6 @@ pub(crate) fn unsupported<T>(what: &str) -> Result<T> {
 
 const UNSUPPORTED_PREFIXES: &[&str] = &[
     "x-amz-copy-source-server-side-encryption",
-    "x-amz-grant-",
     "x-amz-if-match-",
     "x-amz-object-lock-",
     "x-amz-server-side-encryption",

@@ -94,14 +94,14 @@ struct Grant {
 }
 
 impl Policy {
-    /// From the properties of a bucket. `has_acls_by_default` applies if it has no ownership.
-    pub fn of(bucket: &str, properties: &Properties, has_acls_by_default: bool) -> Result<Self> {
+    /// From the properties of a bucket.
+    pub fn of(bucket: &str, properties: &Properties) -> Result<Self> {
         let block = PublicAccessBlock::of(properties);
         let stored = properties.get(POLICY).filter(|_| !block.ignores_policies);
         let stored = stored.map(|json| Policy::parse(bucket, json.as_bytes()));
         let mut policy = stored.transpose()?.unwrap_or_default();
-        let has_acls = properties.get(OWNERSHIP).map(|own| ownership::enables_acls(own));
-        policy.obeys_acls = has_acls.unwrap_or(has_acls_by_default) && !block.ignores_acls;
+        let has_acls = properties.get(OWNERSHIP).is_none_or(|name| ownership::enables_acls(name));
+        policy.obeys_acls = has_acls && !block.ignores_acls;
         let grant = |actions: [Action; 3], resource| Grant {
             actions: actions.into(),
             resources: vec![resource],

@@ -5,7 +5,6 @@ use std::collections::btree_map::Entry;
 
 use hyper::header::{AUTHORIZATION, CONTENT_LENGTH, HOST, HeaderName, HeaderValue};
 use hyper::{HeaderMap, Method, Uri};
-use synod_request::objects::property::ACL;
 
 use crate::address::Host;
 use crate::encoding::decode;
@@ -89,11 +88,6 @@ impl Request {
         (self.bucket, self.key) = bucket_and_key(Some(bucket), &self.uri)?;
         (self.unknown_host, self.is_virtual_host) = (None, true);
         Ok(())
-    }
-
-    /// Makes the request one without a canned ACL. Its signature must have been verified.
-    pub fn remove_acl(&mut self) {
-        self.headers.remove(ACL);
     }
 
     pub(crate) fn check_address(&self) -> Result<()> {

@@ -35,7 +35,7 @@ pub(crate) async fn collect(
         let now_ms = server.node.clock().now_ms();
         for (directory, report) in page.iter().filter(|(own, _)| own.starts_with(prefix)) {
             let name = directory.trim_end_matches('/');
-            let policy = Policy::of(name, &report.properties, server.has_acls_by_default);
+            let policy = Policy::of(name, &report.properties);
             let obeys_acls = policy.as_ref().is_ok_and(Policy::obeys_acls);
             findings.extend(of_policy(name, policy));
             findings.extend(of_objects(report).filter(|_| obeys_acls));

@@ -11,4 +11,4 @@ mod rights;
 mod server;
 
 pub use http::{BufferError, BufferOptions, ChunkBuffer, download_body, parse_range};
-pub use server::{FileAccess, PROTOCOL, S3_LIKE_MINIO, service_options};
+pub use server::{FileAccess, PROTOCOL, service_options};

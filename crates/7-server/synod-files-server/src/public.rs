@@ -188,7 +188,7 @@ impl WithPublic {
         let objects = Files::new(self.server.service.clone()).objects();
         let policy = match objects.bucket(name).await {
             Err(FileError::NoBucket(_) | FileError::Invalid(_)) => Ok(Policy::default()),
-            bucket => Policy::of(name, &bucket?.properties, self.server.has_acls_by_default),
+            bucket => Policy::of(name, &bucket?.properties),
         };
         let policy = Arc::new(policy.map_err(|error| FileError::Forbidden(error.message))?);
         lock(&self.policies).insert(name.into(), policy.clone());

@@ -12,7 +12,7 @@ use synod_files::objects::OBJECT_CALL_PATH;
 use synod_files::{CALL_PATH, Files, Layout};
 use synod_net::auth::AuthSnapshot;
 use synod_node::{Identity, Readers};
-use synod_protocol::{ApiGuard, Context, Protocol, Service, SettingType, Sockets, TypedSetting};
+use synod_protocol::{ApiGuard, Context, Protocol, Service, Sockets};
 use synod_s3::{Action, DAY_MS};
 use tokio::sync::watch;
 
@@ -22,11 +22,6 @@ use crate::{grpc, http};
 
 /// It has no listener and no settings.
 pub const PROTOCOL: Protocol = Protocol::new(start);
-
-/// Whether a bucket has no ACLs until its owner enables them. The S3 port declares this setting.
-pub const S3_LIKE_MINIO: TypedSetting<bool> =
-    TypedSetting::new("s3-like-minio", SettingType::SWITCH, LIKE_MINIO_HELP)
-        .up_help(LIKE_MINIO_HELP);
 
 /// For the service of a real node.
 #[must_use]
@@ -49,8 +44,6 @@ pub(crate) struct FilesServer {
     pub node: NodeHandle,
     pub users: watch::Receiver<AuthSnapshot>,
     pub guard: ApiGuard,
-    /// Applies to a bucket without an ownership.
-    pub has_acls_by_default: bool,
     pub data_directory: Arc<Path>,
 }
 
@@ -66,7 +59,6 @@ impl FileAccess {
             node: context.node.clone(),
             users: context.users.clone(),
             guard: ApiGuard::new(context),
-            has_acls_by_default: context.settings.value(&S3_LIKE_MINIO) != Some(true),
             data_directory: context.data_directory.as_path().into(),
         })))
     }
@@ -109,5 +101,3 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
 
 /// With three replicas each, they spread evenly over a few dozen nodes.
 const CHUNK_PARTITIONS: u32 = 32;
-const LIKE_MINIO_HELP: &str = "Ignore S3 ACLs as MinIO does, unless a bucket's ownership enables them; \
-    must be the same on all nodes";

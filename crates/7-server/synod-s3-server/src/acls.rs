@@ -1,13 +1,14 @@
 //! Decides what becomes of an ACL in a bucket.
 //!
 //! With `--s3-like-minio`, a bucket without an ownership treats ACLs as MinIO does: an upload's is dropped,
-//! and a request that only sets one is refused. The file service enforces what a bucket's own settings say.
+//! and a request that only sets one is refused. A stored ACL has the same effect on every node, and after a
+//! restore. The file service enforces what a bucket's own settings say.
 
 use synod_base::FormatVersion;
 use synod_files::FileError;
-use synod_files::objects::property::{ACL, OWNERSHIP};
+use synod_files::objects::property::OWNERSHIP;
 use synod_files::objects::{Objects, Properties};
-use synod_s3::{Code, Operation, Policy, Request, Result, ownership};
+use synod_s3::{Code, Operation, Policy, Request, Result, acl, ownership};
 use synod_tables::Router;
 
 use crate::responses::failed;
@@ -22,20 +23,24 @@ pub(crate) struct Acls {
 impl Acls {
     /// What the bucket allows to everybody. A missing one allows nothing.
     pub async fn policy(&self, bucket: &str) -> Result<Policy> {
-        Policy::of(bucket, &self.properties(bucket).await?, self.is_on_by_default)
+        Policy::of(bucket, &self.properties(bucket).await?)
     }
 
-    /// Removes the ACL from a request that creates something, if its bucket has not asked for ACLs.
+    /// Removes the ACL from a request that creates something, if its bucket has not asked for ACLs. Fails if
+    /// the request keeps one that Synod lacks.
     pub async fn drop_unwanted(&self, operation: Operation, request: &mut Request) -> Result<()> {
+        if request.method.is_safe() || !acl::is_in(request) {
+            return Ok(());
+        }
         let is_wanted = match operation {
             Operation::PutBucketAcl | Operation::PutObjectAcl => true,
             Operation::CreateBucket => ownership::of_request(request)?.is_some(),
             _ => false,
         };
-        if !is_wanted && request.header(ACL).is_some() && self.is_off(&request.bucket).await? {
-            request.remove_acl();
+        if !is_wanted && self.is_off(&request.bucket).await? {
+            acl::remove_from(request);
         }
-        Ok(())
+        acl::of_request(request).map(drop)
     }
 
     /// Fails if the bucket has not asked for ACLs.
@@ -51,6 +56,11 @@ impl Acls {
         self.is_on_by_default
             && ownership::enables_acls(name)
             && !self.tables.has_format(FormatVersion::V6).await
+    }
+
+    /// Whether a bucket with these properties takes new ACLs.
+    pub fn is_on(&self, bucket: &Properties) -> bool {
+        bucket.get(OWNERSHIP).map_or(self.is_on_by_default, |name| ownership::enables_acls(name))
     }
 
     async fn is_off(&self, bucket: &str) -> Result<bool> {

@@ -9,6 +9,7 @@ mod expiration;
 mod file_sink;
 mod first_buckets;
 mod hashing;
+mod header_case;
 mod health;
 mod keys;
 mod operations;
@@ -19,5 +20,6 @@ mod setup;
 mod unknown_hosts;
 
 pub use keys::password_of_secret;
-pub use protocol::{LISTENER, PROTOCOL, S3_ACCESS_KEY, S3_BUCKETS, S3_DOMAINS, S3_SECRET_KEY};
-pub use synod_files_server::S3_LIKE_MINIO;
+pub use protocol::{
+    LISTENER, PROTOCOL, S3_ACCESS_KEY, S3_BUCKETS, S3_DOMAINS, S3_LIKE_MINIO, S3_SECRET_KEY,
+};

@@ -1,6 +1,5 @@
 //! Declares the S3 port.
 
-use synod_files_server::S3_LIKE_MINIO;
 use synod_protocol::{DefaultPort, Listener, Protocol, SettingType, TypedSetting, setting_type};
 
 use crate::first_buckets::FirstBucket;
@@ -39,6 +38,11 @@ pub const LISTENER: Listener = Listener {
 pub const S3_DOMAINS: TypedSetting<String> =
     TypedSetting::new("s3-domains", setting_type!(String, "NAMES", parse_domains), DOMAINS_HELP)
         .up_help(DOMAINS_HELP);
+
+/// Whether a bucket takes no new ACLs until its owner enables them.
+pub const S3_LIKE_MINIO: TypedSetting<bool> =
+    TypedSetting::new("s3-like-minio", SettingType::SWITCH, LIKE_MINIO_HELP)
+        .up_help(LIKE_MINIO_HELP);
 
 /// The ID of a key that root gets at the start.
 pub const S3_ACCESS_KEY: TypedSetting<String> = TypedSetting::new(
@@ -79,5 +83,7 @@ fn parse_domains(text: &str) -> Result<String, &'static str> {
     }
 }
 
+const LIKE_MINIO_HELP: &str =
+    "Ignore the ACL of an S3 upload as MinIO does, unless its bucket's ownership enables ACLs";
 const DOMAINS_HELP: &str =
     "Host names of the S3 port, separated by commas; BUCKET.NAME then addresses a bucket";

@@ -15,7 +15,7 @@ use synod_client::NodeHandle;
 use synod_client::audit;
 use synod_files::Files;
 use synod_files::objects::Objects;
-use synod_files_server::{FileAccess, S3_LIKE_MINIO};
+use synod_files_server::FileAccess;
 use synod_net::origin::{OriginGuard, Refusal};
 use synod_net::port::{PortOptions, RequestMemory};
 use synod_node::Identity;
@@ -27,12 +27,13 @@ use crate::acls::Acls;
 use crate::body::RequestBody;
 use crate::call::Call;
 use crate::expiration::Expirations;
+use crate::header_case::spell_etag;
 use crate::keys::{AccessKeys, ID_BYTES};
 use crate::operations::FormUpload;
 use crate::responses::{self, set_header, unavailable};
 use crate::setup::{self, SetupStatus};
 use crate::unknown_hosts::UnknownHosts;
-use crate::{LISTENER, S3_DOMAINS, browsers, console, health, keys, operations};
+use crate::{LISTENER, S3_DOMAINS, S3_LIKE_MINIO, browsers, console, health, keys, operations};
 
 struct S3Server {
     hosts: Hosts,
@@ -134,6 +135,7 @@ async fn answer(State(server): State<Arc<S3Server>>, request: extract::Request) 
     set_header(headers, "x-amz-request-id", &id);
     browsers::protect(headers);
     body.close(headers);
+    spell_etag(&mut response).await;
     response
 }
 

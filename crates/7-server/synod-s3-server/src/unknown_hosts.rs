@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use synod_base::lock;
 use synod_files::FileError;
 use synod_files::objects::Objects;
-use synod_s3::{Code, Operation, Request, Result, S3Error};
+use synod_s3::{Code, Operation, Request, Result, S3Error, check_bucket_name};
 
 use crate::responses::failed;
 
@@ -35,7 +35,9 @@ impl UnknownHosts {
             && !name.is_empty()
             && (needs_bucket(request) || self.exists(name).await?)
         {
-            if self.is_like_minio && self.exists(&request.bucket).await? {
+            if self.is_like_minio
+                && (creates_bucket(request) || self.exists(&request.bucket).await?)
+            {
                 return Err(ambiguous(&host, name.len()));
             }
             return request.use_bucket_of_host(name.into());
@@ -75,6 +77,17 @@ impl UnknownHosts {
 /// Whether the path has no bucket although the operation needs one.
 fn needs_bucket(request: &Request) -> bool {
     request.bucket.is_empty() && Operation::of(request) != Ok(Operation::ListBuckets)
+}
+
+/// Whether the request is a valid CreateBucket if its path has the bucket. With a dot, the name is more
+/// likely that of an empty file.
+fn creates_bucket(request: &Request) -> bool {
+    Operation::of(request) == Ok(Operation::CreateBucket)
+        && request
+            .header("content-length")
+            .map_or_else(|| request.header("transfer-encoding").is_none(), |length| length == "0")
+        && check_bucket_name(&request.bucket).is_ok()
+        && !request.bucket.contains('.')
 }
 
 /// `dot` is where the bucket's name would end.

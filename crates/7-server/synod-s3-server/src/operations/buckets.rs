@@ -58,6 +58,10 @@ pub(super) async fn create(call: &mut Call, body: &mut RequestBody) -> Result<Re
         Ok(old) if tags.is_some() && old.properties.get(TAGS) != tags.as_ref() => {
             return Err(Code::BucketAlreadyOwnedByYou.because("the bucket exists with other tags"));
         }
+        Ok(old) if ownership.is_some() && !disables_acls && !call.acls.is_on(&old.properties) => {
+            let why = "the bucket exists without ACLs";
+            return Err(Code::BucketAlreadyOwnedByYou.because(why));
+        }
         // The answer is a success, so ACLs must be disabled afterwards.
         Ok(old) if disables_acls && !has_region && !ownership::is_enforced(&old.properties) => {
             Ok(())

@@ -23,7 +23,7 @@ pub(super) async fn get_policy(call: &Call) -> Result<Response> {
 }
 
 pub(super) async fn get_policy_status(call: &Call) -> Result<Response> {
-    let policy = Policy::of(&call.request.bucket, &get(call).await?, call.acls.is_on_by_default)?;
+    let policy = Policy::of(&call.request.bucket, &get(call).await?)?;
     let mut xml = Document::new("PolicyStatus");
     xml.text("IsPublic", policy.is_public());
     Ok(document(xml))

@@ -12,6 +12,8 @@ class LikeMinio(BucketTest):
         self.bucket += "-acl"
         s3.create_bucket(Bucket=self.bucket, ACL="public-read-write")
         s3.put_object(**self.at(), ACL="public-read")
+        s3.put_object(**self.at("other"), ACL="authenticated-read")
+        s3.put_object(**self.at("other"), GrantRead="id=someone")
         s3.copy_object(**self.at("copy"), CopySource=self.at(), ACL="public-read")
         upload = self.at("parts")
         upload["UploadId"] = s3.create_multipart_upload(**upload, ACL="public-read")["UploadId"]
@@ -29,23 +31,34 @@ class LikeMinio(BucketTest):
         s3.put_object_acl(**self.at(), ACL="private")
         self.assertEqual(self.statuses("", "k", "copy", "parts", "form"), [403] * 5)
 
+        with self.fails("BucketAlreadyOwnedByYou"):
+            s3.create_bucket(Bucket=self.bucket, ObjectOwnership="ObjectWriter")
         controls = {"Rules": [{"ObjectOwnership": "ObjectWriter"}]}
         s3.put_bucket_ownership_controls(Bucket=self.bucket, OwnershipControls=controls)
         s3.put_object(**self.at("new"), ACL="public-read")
         self.assertEqual(self.statuses("new", "", "copy", "parts", "form"), [200] + [403] * 4)
-        s3.delete_bucket_ownership_controls(Bucket=self.bucket)
-        self.assertEqual(self.statuses("new"), [403])
+        with self.fails("NotImplemented"):
+            s3.put_object(**self.at("other"), GrantRead="id=someone")
 
-    def test_a_moved_object_is_public_only_where_acls_are_enabled(self) -> None:
+    def test_a_stored_acl_is_never_hidden(self) -> None:
         site = f"{self.bucket}-site"
         s3.create_bucket(Bucket=site, ObjectOwnership="BucketOwnerPreferred")
         s3.put_object(Bucket=site, Key="k", ACL="public-read")
         self.assertEqual(send("GET", f"/{site}/k").status, 200)
         synod(f"files move {site}/k {self.bucket}/k --user root:pw")
+        grants = [grant["Permission"] for grant in s3.get_object_acl(**self.at())["Grants"]]
+        self.assertEqual((self.statuses("k"), grants), ([200], ["READ", "FULL_CONTROL"]))
+        s3.put_object_acl(**self.at(), ACL="private")
         self.assertEqual(self.statuses("k"), [403])
+
+    def test_the_etag_header_has_the_spelling_of_s3(self) -> None:
+        for method, operation in [("PUT", "put_object"), ("GET", "get_object")]:
+            reply = send(method, s3.generate_presigned_url(operation, self.at()))
+            self.assertIn("ETag", list(reply.headers.keys()))
 
     def test_a_bucket_in_both_the_host_name_and_the_path_is_refused(self) -> None:
         host = {"Host": f"{self.bucket}.localhost"}
-        codes = [Signed("PUT", path, UNSIGNED, host).send() for path in ("/k", f"/{self.bucket}/k")]
-        self.assertEqual(codes, ["200", "InvalidRequest"])
+        paths = ["/k", f"/{self.bucket}/k", "/invoices"]
+        codes = [Signed("PUT", path, UNSIGNED, host).send() for path in paths]
+        self.assertEqual(codes, ["200", "InvalidRequest", "InvalidRequest"])
         self.assertEqual([own["Key"] for own in s3.list_objects(Bucket=self.bucket)["Contents"]], ["k"])
