@@ -49,7 +49,9 @@ impl Endpoint {
         };
         let (name, scheme) = match prefix.split_once('+') {
             Some((name, scheme)) if is_name(name) => (Some(name), Some(scheme)),
-            None if is_name(prefix) && http_scheme(prefix).is_none() => (Some(prefix), None),
+            None if is_name(prefix) && http_scheme(prefix).is_none() => {
+                (Some(prefix), promises_tls(prefix).then_some("https"))
+            }
             _ => (None, Some(prefix)),
         };
         let url = match scheme {
@@ -105,6 +107,11 @@ impl Endpoint {
 fn is_name(word: &str) -> bool {
     word.starts_with(|first: char| first.is_ascii_uppercase())
         && word.chars().all(|c| matches!(c, 'A'..='Z' | '0'..='9' | '_' | '-'))
+}
+
+/// Such a listener must not fall back to plaintext on a node without a certificate.
+fn promises_tls(name: &str) -> bool {
+    name.split(['_', '-']).any(|word| matches!(word, "SSL" | "TLS" | "MTLS" | "REDISS"))
 }
 
 fn names(entries: &[Endpoint]) -> Result<BTreeSet<String>, PairingError> {

@@ -276,6 +276,8 @@ fn flags_that_would_misdirect_clients_or_protect_nothing_are_refused() {
         ("--advertise-client OUT://a:1", "no listener is named OUT"),
         ("--listen-kafka IN://127.0.0.1:0 --advertise-kafka IN://a", "host:port"),
         ("--listen-kafka IN+SSL://127.0.0.1:0", "certificate"),
+        ("--listen-kafka TLS://127.0.0.1:0", "certificate"),
+        ("--listen-redis SSL://127.0.0.1:0", "certificate"),
         ("--listen-kafka sls://127.0.0.1:0", "unsupported scheme"),
         ("--listen-mysql IN://127.0.0.1:0", "unsupported scheme"),
         ("--listen-kafka IN://127.0.0.1:0 --listener-users OUT=app", "named OUT"),
