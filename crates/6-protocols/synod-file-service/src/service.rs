@@ -112,7 +112,10 @@ impl FileService {
             Call::Renew(upload) => change(IndexCommand::Renew(upload)).await,
             Call::Abort(upload) => change(IndexCommand::Abort(upload)).await,
             Call::Remove(files) => change(IndexCommand::Remove(files)).await,
-            Call::Rename(rename) => change(IndexCommand::Rename(rename)).await,
+            Call::Rename(rename) => {
+                Box::pin(self.check_move(all, &rename)).await?;
+                change(IndexCommand::Rename(rename)).await
+            }
         })
     }
 

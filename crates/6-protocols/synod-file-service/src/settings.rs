@@ -8,7 +8,8 @@ use synod_files::FileError;
 use synod_files::objects::property::{
     ACL, LIFECYCLE, OWNERSHIP, POLICY, PUBLIC_ACCESS_BLOCK, TAGS,
 };
-use synod_files::objects::{Bucket, DRAFT_PREFIX, ObjectChange, ObjectQuery, Publication};
+use synod_files::objects::{Bucket, DRAFT_PREFIX, Object, ObjectChange, ObjectQuery, Publication};
+use synod_request::files::Rename;
 use synod_s3::{Lifecycle, Policy, PublicAccessBlock, ownership};
 
 use crate::FileService;
@@ -25,6 +26,9 @@ impl FileService {
         }
         if let ObjectChange::Publish(publication) = change {
             Box::pin(self.check_publication(all, publication)).await?;
+        }
+        if let ObjectChange::Move { rename, .. } = change {
+            Box::pin(self.check_move(all, rename)).await?;
         }
         if matches!(change, ObjectChange::SetProperty { .. })
             || [ACL, TAGS, POLICY, LIFECYCLE].iter().any(|name| change.sets(name))
@@ -63,6 +67,46 @@ impl FileService {
             let why = "the bucket or one of its objects has a public ACL: make it private first, or \
                 use a public access block";
             return Err(FileError::Invalid(why.into()));
+        }
+        Ok(())
+    }
+
+    /// Refuses to move a public object into a bucket without ACLs. Its ACL would be hidden there, and apply
+    /// again after the next move.
+    pub(crate) async fn check_move(
+        &self,
+        all: &Partitions,
+        rename: &Rename,
+    ) -> Result<(), FileError> {
+        let mut sources: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for [from, to] in rename.paths() {
+            if let Some(name) =
+                top_directory(&to).filter(|name| Some(*name) != top_directory(&from))
+            {
+                sources.entry(name.into()).or_default().push(from);
+            }
+        }
+        if sources.is_empty() || !self.router.has_format(FormatVersion::V5).await {
+            return Ok(());
+        }
+        for (name, paths) in sources {
+            match all.read_index::<Bucket>(IndexQuery::Objects(ObjectQuery::Bucket(name))).await {
+                Ok(bucket) if ownership::is_enforced(&bucket.properties) => {}
+                Ok(_) | Err(FileError::NoBucket(_) | FileError::Invalid(_)) => continue,
+                Err(error) => return Err(error),
+            }
+            for path in paths {
+                let query = IndexQuery::Objects(ObjectQuery::Head(path.clone()));
+                match all.read_index::<Object>(query).await {
+                    Ok(object) if object.attributes.properties.contains_key(ACL) => {
+                        let why = format!("{ACLS_DISABLED}: make {path} private first");
+                        return Err(FileError::Invalid(why));
+                    }
+                    // The move reports a missing file.
+                    Ok(_) | Err(FileError::NotFound(_) | FileError::NoBucket(_)) => {}
+                    Err(error) => return Err(error),
+                }
+            }
         }
         Ok(())
     }

@@ -43,7 +43,7 @@ refuses 'user' synod files list
 
 # An upload's ACL opens nothing, and MinIO's own requests work or say what to do.
 echo invoice >invoice
-curl -fsS --aws-sigv4 aws:amz:any:s3 --user app:first/secret -X PUT -H 'x-amz-acl: public-read' "$url/more/by-acl"
+curl -fsS --aws-sigv4 aws:amz:any:s3 --user app:first/secret -X PUT -H 'content-length: 0' -H 'x-amz-acl: public-read' "$url/more/by-acl"
 curl -s "$url/more/by-acl" | grep AccessDenied
 mc cp --attr team=billing --tags state=rejected invoice own/more/tagged
 test "$(mc find own/more --tags state=rejected) $(mc find own/more --metadata team=billing)" = \

@@ -68,6 +68,7 @@ impl ThrowawayNode {
         command.arg(format!("--listen-client=127.0.0.1:{client_port}"));
         // A port from the user's environment would keep two commands from running at once.
         command.arg("--listen-peer=127.0.0.1:0").env_remove("SYNOD_LISTEN_METRICS");
+        command.env_remove("SYNOD_JOIN_TOKEN").env_remove("SYNOD_AUDIT_LOG");
         let child = command.process_group(0).spawn();
         let child = child.map_err(|why| Failure::Failed(format!("cannot start a node: {why}")))?;
         Ok(ThrowawayNode { child, data })

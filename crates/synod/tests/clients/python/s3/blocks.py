@@ -77,11 +77,14 @@ class Blocks(BucketTest):
                 got = s3.get_object(Bucket=bucket, Key=key)
                 self.assertEqual([got["Body"].read(), got["ContentType"]], [b"data", "a/b"])
 
-    def test_an_object_that_is_moved_under_enforced_ownership_is_private(self) -> None:
+    def test_only_a_private_object_can_be_moved_under_enforced_ownership(self) -> None:
         owned = f"{self.bucket}-owned"
         s3.create_bucket(Bucket=owned, ObjectOwnership="BucketOwnerEnforced")
         s3.put_object(**self.at(), ACL="public-read")
-        synod(f"files move {self.bucket}/k {owned}/k {ROOT}")
+        move = f"files move {self.bucket}/k {owned}/k {ROOT}"
+        self.assertIn("private first", synod(move, 1))
+        s3.put_object_acl(**self.at(), ACL="private")
+        synod(move)
         self.assertEqual(send("GET", f"/{owned}/k").status, 403)
 
     def test_a_restore_publishes_nothing_that_was_blocked(self) -> None:

@@ -7,6 +7,7 @@ MinIO differs from S3 in these ways, which the comparison leaves out:
 - It has error codes of its own for invalid keys, so only the refusal is compared.
 - It has messages of its own for a range and for a denial, and repeats the range in another form.
 - It answers a range at the end of an empty object with an invalid Content-Range, so only the bytes count.
+- It joins the values of a repeated `response-` parameter, so only other parameters are repeated.
 - It refuses to copy a part from a key that starts with a slash.
 - The order and the pages of its listings follow its directories. Their entries are compared, and Synod's
   pages are checked against S3's rule.
@@ -160,12 +161,13 @@ def random_request(keys: list[str]) -> "partial[Any]":
     prefix, delimiter = key.lstrip("/")[: rng.randrange(6)].rstrip("."), rng.choice(["", "/", "/", rng.choice(PIECES)])
     query, host = rng.sample(PARAMETERS, rng.randrange(3)), rng.choice(HOSTS)
     target = f"{bucket}/{quote(key)}?" + "&".join(query)
+    repeated = [pair for pair in query if not pair.startswith("response-")]
     missing = rng.choice([f"{bucket}?{own}" for own in ("tagging", "lifecycle", "cors")] + ["absent", "absent/k"])
     return rng.choice(
         [
             *[partial(exchange, method, target, b"", host, True) for method in ("GET", "HEAD", "DELETE")],
             partial(exchange, "PUT", target, body, host, True),
-            partial(exchange, "GET", "&".join([target, *query]), b"", host, False),
+            partial(exchange, "GET", "&".join([target, *repeated]), b"", host, False),
             partial(exchange, "GET", rng.choice([missing, f"{bucket}/k?uploadId=1"]), b"", host, True),
             partial(listing_with_metadata),
             *[partial(put, key, body, rng.choice(written))] * 3,

@@ -59,6 +59,6 @@ class LikeMinio(BucketTest):
     def test_a_bucket_in_both_the_host_name_and_the_path_is_refused(self) -> None:
         host = {"Host": f"{self.bucket}.localhost"}
         paths = ["/k", f"/{self.bucket}/k", "/invoices"]
-        codes = [Signed("PUT", path, UNSIGNED, host).send() for path in paths]
+        codes = [Signed("PUT", path, UNSIGNED, host).send(b"") for path in paths]
         self.assertEqual(codes, ["200", "InvalidRequest", "InvalidRequest"])
         self.assertEqual([own["Key"] for own in s3.list_objects(Bucket=self.bucket)["Contents"]], ["k"])
