@@ -207,11 +207,6 @@ impl Connection {
         self.flush().await
     }
 
-    /// As [`Self::queue`], for a statement.
-    pub fn queue_query(&mut self, sql: &str) {
-        self.queue(&[&[command::QUERY], sql.as_bytes()].concat());
-    }
-
     /// Adds a request that has a response. It is sent before the next one, in the same write.
     pub fn queue(&mut self, payload: &[u8]) {
         self.unanswered += 1;

@@ -47,11 +47,6 @@ impl Connection {
         Ok(Prepared { statement_id, parameters, columns })
     }
 
-    /// Whether [`Self::send_execute`] needs no round trip for this statement.
-    pub fn has_prepared(&self, sql: &[u8]) -> bool {
-        self.statements.entries.contains_key(sql)
-    }
-
     /// Prepares a statement if necessary, and starts it. Its rows are in the binary format.
     pub async fn send_execute(
         &mut self,

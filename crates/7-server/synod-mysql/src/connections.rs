@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use synod_base::memory::MemoryBudget;
 use synod_mysql_jobs::Lookup;
 use synod_mysql_shards::{Borrower, Cluster, Pooled, Row, Variables};
-use synod_mysql_wire::{Format, SqlError, code};
+use synod_mysql_wire::{Format, SqlError, code, command};
 use synod_sql::{Catalog, Characteristics, Query, ShardId, SnapshotMode};
 use synod_sql_store::Usage;
 use tokio::time::timeout;
@@ -72,7 +72,9 @@ impl Held {
     /// Runs all statements in one round trip, even after one has failed.
     pub async fn run_script(&mut self, script: &[String]) -> Result<Results, SqlError> {
         let Some((last, others)) = script.split_last() else { return Ok(Vec::new()) };
-        others.iter().for_each(|sql| self.connection.queue_query(sql));
+        for sql in others {
+            self.connection.queue(&[&[command::QUERY][..], sql.as_bytes()].concat());
+        }
         self.connection.send_query(last).await?;
         let mut results = Vec::new();
         for _ in script {

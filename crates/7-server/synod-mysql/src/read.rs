@@ -34,9 +34,7 @@ impl Session<'_> {
         }
         let (statement, is_open) = (request.statement, self.shards.transaction.is_some());
         let may_commit = if is_open {
-            if !self.may_precede_join(request, query) {
-                self.shards.join(query.shard).await?;
-            }
+            self.shards.join(query.shard).await?;
             (statement.session_use().is_program || matches!(statement.kind(), Kind::Set(_)))
                 && !self.shards.uses_xa(query.shard)
         } else {
@@ -74,9 +72,8 @@ impl Session<'_> {
         let may_lock = request.statement.may_lock_rows()
             || self.writes.unit_depth > 0
             || self.shards.transaction.is_some() && self.isolation() == Some("SERIALIZABLE");
-        self.shards.get(query.shard).check_settings_for(&query.sql)?;
-        let join = self.shards.queue_join(query.shard);
         let connection = self.shards.get(query.shard);
+        connection.check_settings_for(&query.sql)?;
         connection.count_statement();
         let id = connection.greeting().connection_id;
         lock(&self.handle.activity).on_query(query.shard, id, may_lock);
@@ -89,24 +86,7 @@ impl Session<'_> {
                 let parameters = Vec::from_iter(positions.iter().map(|at| request.parameters[*at]));
                 connection.send_execute(&query.sql, &parameters).await
             }
-        }?;
-        match join {
-            Some(join) => Box::pin(self.shards.finish_join(query.shard, join)).await,
-            None => Ok(()),
         }
-    }
-
-    /// Whether the query may be sent before it is known that the shard's branch has started: it has no
-    /// effect, and needs no other request.
-    fn may_precede_join(&mut self, request: Request<'_>, query: &Query<'_>) -> bool {
-        let (statement, needs) = (request.statement, request.statement.session_use());
-        self.shards.held(query.shard).branch.is_none()
-            && *statement.kind() == Kind::Read
-            && !(needs.pins_connection || needs.last_insert_id || needs.is_program)
-            && !(self.may_run_stored_program || statement.may_lock_rows())
-            && self.programs.needs.is_empty()
-            && (request.format == Format::Text
-                || self.shards.get(query.shard).has_prepared(&query.sql))
     }
 
     /// Gives the query's programs the session's values, or refuses it.

@@ -13,7 +13,7 @@ use std::mem::take;
 use std::sync::atomic::Ordering::Relaxed;
 
 use futures_util::future::{join, join_all};
-use synod_mysql_wire::{SqlError, code};
+use synod_mysql_wire::{SqlError, code, command};
 use synod_sql::{Changes, Characteristics, ShardId, SnapshotMode, quote_name};
 use synod_sql_store::Branch as _;
 
@@ -54,11 +54,6 @@ pub(crate) struct Branch {
     pub is_open: bool,
     /// Its commit must wait for the shard's window lock.
     awaits_window: bool,
-}
-
-pub(crate) struct QueuedJoin {
-    branch: Branch,
-    statement_count: usize,
 }
 
 /// The bits of the distributed tables that a branch has changed, and of the sharded ones by their changes.
@@ -130,27 +125,7 @@ impl Connections<'_> {
         Ok(())
     }
 
-    /// Like `join`, but the statements are only queued, so that they share a write with the next request.
-    /// That request runs even if they fail, so it must only read.
-    pub fn queue_join(&mut self, shard: ShardId) -> Option<QueuedJoin> {
-        let (branch, script) = self.new_branch(shard)?;
-        let held = self.held(shard);
-        (held.is_invalid, held.connection.has_failed) = (true, false);
-        script.iter().for_each(|sql| held.connection.queue_query(sql));
-        Some(QueuedJoin { branch, statement_count: script.len() })
-    }
-
-    /// Follows `queue_join`, once the request has been sent.
-    pub async fn finish_join(&mut self, shard: ShardId, join: QueuedJoin) -> Result<(), SqlError> {
-        let held = self.held(shard);
-        for _ in 0..join.statement_count {
-            held.connection.read_ok().await?;
-        }
-        (held.branch, held.is_invalid) = (Some(join.branch), false);
-        Ok(())
-    }
-
-    /// Like `join` for all acquired shards, in one round trip with further statements.
+    /// The same for all acquired shards, in one round trip with further statements.
     pub async fn join_all_and_run(
         &mut self,
         statements: impl Fn(&Held) -> Vec<String>,
@@ -471,7 +446,9 @@ impl Held {
                 format!("XA {verb} {xid}{option}")
             }
         };
-        script.iter().for_each(|sql| connection.queue_query(sql));
+        for sql in &script {
+            connection.queue(&[&[command::QUERY][..], sql.as_bytes()].concat());
+        }
         connection.send_query(last).await?;
         for _ in &script {
             // An interrupted wait may have left it with the lock.
