@@ -1,6 +1,6 @@
 //! [`Lists`]: ordered lists of records in an engine. A key's first byte names its list.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -12,6 +12,10 @@ use synod_storage::engine::{Engine, EngineError, Space, WriteBatch};
 pub(super) struct Lists {
     engine: Arc<dyn Engine>,
     unwritten: BTreeMap<Bytes, Option<Bytes>>,
+    /// The unwritten keys that the engine lacks. Their removal needs no tombstone.
+    new_keys: BTreeSet<Bytes>,
+    /// The size of all changes since the last write, including those that were undone.
+    changed_bytes: usize,
     /// By list, a key with no record before it. A scan from the list's start would have to skip the
     /// tombstones of all tasks that have run since the engine's last compaction.
     starts: BTreeMap<u8, Bytes>,
@@ -37,7 +41,8 @@ pub(super) struct Budget {
 impl Lists {
     pub fn load(engine: Arc<dyn Engine>) -> Result<Self, EngineError> {
         let totals = engine.get(Space::Meta, TOTALS)?.map(decode).transpose()?.unwrap_or_default();
-        Ok(Lists { engine, unwritten: BTreeMap::new(), starts: BTreeMap::new(), totals })
+        let (unwritten, new_keys, changed_bytes, starts) = Default::default();
+        Ok(Lists { engine, unwritten, new_keys, changed_bytes, starts, totals })
     }
 
     /// The key must be unused.
@@ -48,14 +53,22 @@ impl Lists {
         }
         *count += 1;
         self.totals.value_bytes += value.len() as u64;
-        self.unwritten.insert(key, Some(value));
+        self.changed_bytes += key.len() + value.len();
+        if self.unwritten.insert(key.clone(), Some(value)).is_none() {
+            self.new_keys.insert(key);
+        }
     }
 
     /// The key must have a value of this size.
     pub fn remove(&mut self, key: Bytes, value_bytes: usize) {
         *self.totals.counts.entry(key[0].into()).or_default() -= 1;
         self.totals.value_bytes -= value_bytes as u64;
-        self.unwritten.insert(key, None);
+        self.changed_bytes += key.len();
+        if self.new_keys.remove(&key) {
+            self.unwritten.remove(&key);
+        } else {
+            self.unwritten.insert(key, None);
+        }
     }
 
     pub fn replace(&mut self, key: Bytes, value: Bytes) -> Result<(), EngineError> {
@@ -144,7 +157,11 @@ impl Lists {
     }
 
     pub fn on_written(&mut self) {
-        self.unwritten.clear();
+        (self.unwritten, self.new_keys, self.changed_bytes) = Default::default();
+    }
+
+    pub fn changed_bytes(&self) -> usize {
+        self.changed_bytes
     }
 
     pub fn count(&self, list: u8) -> u64 {

@@ -249,6 +249,12 @@ impl Machine for QueuePartition {
 }
 
 impl QueuePartition {
+    /// An upper bound for the size of the records that the engine does not have yet.
+    #[must_use]
+    pub fn unwritten_bytes(&self) -> usize {
+        self.lists.changed_bytes()
+    }
+
     /// Why a command cannot run now.
     fn refusal(&self, command: &Command) -> Option<Answer> {
         let is_frozen = self.header.is_closed && self.features.is_some();

@@ -1,4 +1,7 @@
 //! A partition of a task queue: commands are replicated, and then executed on every replica.
+//!
+//! Most records live for milliseconds. So changes stay in memory until the next tick, by when many have
+//! undone each other. After a crash, the log has them.
 
 use std::sync::Arc;
 
@@ -19,11 +22,14 @@ struct TasksPartition {
     queue: QueuePartition,
     applied: LogStart,
     flushed: LogStart,
+    /// A tick has found unwritten changes.
+    is_due: bool,
 }
 
 impl Partition for TasksPartition {
     fn open(OpenContext { engine, applied, .. }: OpenContext) -> Result<Self, EngineError> {
-        Ok(TasksPartition { queue: QueuePartition::load(engine)?, applied, flushed: applied })
+        let queue = QueuePartition::load(engine)?;
+        Ok(TasksPartition { queue, applied, flushed: applied, is_due: false })
     }
 
     fn check_command(command: &Bytes, is_disk_full: bool) -> Result<(), CallError> {
@@ -55,15 +61,25 @@ impl Partition for TasksPartition {
         Ok(())
     }
 
-    fn flush(&mut self, _all: bool, batch: &mut WriteBatch) -> LogStart {
-        if std::mem::replace(&mut self.flushed, self.applied) != self.applied {
+    fn flush(&mut self, all: bool, batch: &mut WriteBatch) -> LogStart {
+        let is_due = std::mem::take(&mut self.is_due)
+            || all
+            || self.queue.unwritten_bytes() >= MAX_UNWRITTEN_BYTES;
+        if is_due && std::mem::replace(&mut self.flushed, self.applied) != self.applied {
             self.queue.before_write(batch);
         }
         self.flushed
     }
 
     fn on_written(&mut self) {
-        self.queue.on_written();
+        if self.flushed == self.applied {
+            self.queue.on_written();
+        }
+    }
+
+    fn tick(&mut self, _wall_clock_ms: u64) -> bool {
+        self.is_due = self.flushed != self.applied;
+        self.is_due
     }
 
     fn query(&mut self, query: Bytes) -> Result<Option<Bytes>, EngineError> {
@@ -77,7 +93,10 @@ impl Partition for TasksPartition {
     fn status(&self) -> PartitionStatus {
         let summary = self.queue.summary();
         let stored_bytes = Summary::from_bytes(summary.clone()).map_or(0, |own| own.bytes);
-        PartitionStatus { summary, stored_bytes, ..PartitionStatus::default() }
+        // An entry may change only the header.
+        let unwritten_bytes =
+            self.queue.unwritten_bytes() as u64 + u64::from(self.flushed != self.applied);
+        PartitionStatus { summary, stored_bytes, unwritten_bytes, ..PartitionStatus::default() }
     }
 }
 
@@ -86,3 +105,5 @@ fn answer(queue: &mut QueuePartition, query: Bytes) -> Result<Option<Bytes>, Eng
     let query = Query::from_bytes(query).ok().filter(Query::is_within_limits);
     query.map(|query| Ok(queue.query(&query)?.to_bytes())).transpose()
 }
+
+const MAX_UNWRITTEN_BYTES: usize = 256 * 1024;
