@@ -65,6 +65,23 @@ impl Connection {
         self.flush().await
     }
 
+    /// As [`Self::queue`], for a statement without rows that the server should parse only once. Nothing else
+    /// may be queued. If the server cannot prepare it, it is sent as text.
+    pub async fn queue_frequent(&mut self, sql: &str) {
+        self.statements.uses += 1;
+        let statement_id = match self.statements.entries.get_mut(sql.as_bytes()) {
+            Some(entry) => {
+                entry.last_use = self.statements.uses;
+                Ok(entry.statement_id)
+            }
+            None => Box::pin(self.prepare(sql.as_bytes())).await.map(|it| it.statement_id),
+        };
+        match statement_id {
+            Ok(statement_id) => self.queue(&Execute::encode(statement_id, &[])),
+            Err(_) => self.queue(&[&[command::QUERY], sql.as_bytes()].concat()),
+        }
+    }
+
     /// Closes the statements that `select` picks by text and last use, along with the next request.
     pub(crate) fn close_statements(&mut self, select: impl Fn(&[u8], u64) -> bool) {
         for (_, entry) in

@@ -435,22 +435,25 @@ impl Held {
             ));
         }
         let is_logged = branch.has_written && verb != "ROLLBACK";
-        let mut script =
-            Vec::from_iter(take(&mut branch.awaits_window).then(|| window_wait(connection)));
+        let mut queued_count = 0;
+        if take(&mut branch.awaits_window) {
+            let sql = window_wait(connection);
+            connection.queue_frequent(&sql).await;
+            queued_count += 1;
+        }
         let last = match &branch.xid {
             None => verb.to_owned(),
             Some(xid) => {
                 // If it fails, so does every command but a rollback.
-                let needs_end = !std::mem::replace(&mut branch.is_ended, true);
-                script.extend(needs_end.then(|| format!("XA END {xid}")));
+                if !std::mem::replace(&mut branch.is_ended, true) {
+                    connection.queue(&[&[command::QUERY][..], b"XA END ", xid.as_bytes()].concat());
+                    queued_count += 1;
+                }
                 format!("XA {verb} {xid}{option}")
             }
         };
-        for sql in &script {
-            connection.queue(&[&[command::QUERY][..], sql.as_bytes()].concat());
-        }
         connection.send_query(last).await?;
-        for _ in &script {
+        for _ in 0..queued_count {
             // An interrupted wait may have left it with the lock.
             self.is_invalid |= connection.read_ok().await.is_err() && verb == "COMMIT";
         }
