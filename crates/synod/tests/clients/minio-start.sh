@@ -48,7 +48,8 @@ curl -s "$url/more/by-acl" | grep AccessDenied
 mc cp --attr team=billing --tags state=rejected invoice own/more/tagged
 test "$(mc find own/more --tags state=rejected) $(mc find own/more --metadata team=billing)" = \
     'own/more/tagged own/more/tagged'
-refuses 'does not support' mc cat --zip own/more/archive.zip/a
+# mc starts with HEAD, whose answer has no message.
+refuses 'not implemented' mc cat --zip own/more/archive.zip/a
 refuses 'synod users' mc admin user add own ann ann-secret
 refuses 'synod roles' mc admin policy attach own readwrite --user ann
 refuses 'synod access-keys' mc admin accesskey create own
