@@ -14,7 +14,7 @@ use crate::relay::Relay;
 
 pub(crate) enum Sink {
     Topic { id: GroupId, name: String },
-    Queue { delivery: TaskDelivery, name: String },
+    Queue { delivery: Box<TaskDelivery>, name: String },
     Feed { id: u32, name: String },
 }
 
@@ -25,7 +25,9 @@ impl Sink {
     pub fn new(destination: &Destination) -> Self {
         match destination.clone() {
             Destination::Topic { id, name } => Sink::Topic { id, name },
-            Destination::Queue(name) => Sink::Queue { delivery: TaskDelivery::new(&name), name },
+            Destination::Queue(name) => {
+                Sink::Queue { delivery: Box::new(TaskDelivery::new(&name)), name }
+            }
             Destination::Feed { id, name } => Sink::Feed { id, name },
         }
     }
