@@ -26,7 +26,7 @@ impl Api {
     #[doc(hidden)]
     #[must_use]
     pub fn max_served_version(&self) -> i16 {
-        let extended = EXTENDED_APIS.iter().map(|own| (own.key, own.max_version));
+        let extended = EXTENDED_APIS.iter().map(|api| (api.key, api.max_version));
         let mut newer = NEWEST_VERSIONS.into_iter().chain(extended);
         newer.find(|(key, _)| *key == self.key).map_or(self.max_version, |(_, version)| version)
     }

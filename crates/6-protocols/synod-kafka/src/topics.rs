@@ -140,7 +140,7 @@ impl Topics {
     }
 
     pub fn name_of_uuid(&self, uuid: u128) -> Result<&str, ErrorCode> {
-        let topic = self.by_id.get(&topic_uuid::topic_id(uuid)).filter(|own| own.uuid == uuid);
+        let topic = self.by_id.get(&topic_uuid::topic_id(uuid)).filter(|topic| topic.uuid == uuid);
         Ok(&topic.ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?.name)
     }
 

@@ -19,7 +19,7 @@ pub fn of_request(request: &Request) -> Result<Properties> {
     let mut properties = Properties::new();
     // As in MinIO, a parameter can stand for a header. `Expires` belongs to a signature of version 2.
     for (name, value) in &request.query {
-        let header = STANDARD.iter().find(|own| own.eq_ignore_ascii_case(name));
+        let header = STANDARD.iter().find(|known| known.eq_ignore_ascii_case(name));
         if let Some(&name) = header.filter(|name| **name != "expires" && !value.is_empty()) {
             HeaderValue::try_from(value).map_err(|_| invalid_header(name))?;
             properties.insert(name.to_owned(), value.bytes().map(char::from).collect());
@@ -69,8 +69,9 @@ pub fn to_headers(properties: &Properties, request: &Request) -> Result<HeaderMa
 /// Writes what MinIO adds to an entry of a listing with `metadata=true`.
 pub fn describe(properties: &Properties, xml: &mut Document) {
     // Each name becomes that of an element, which allows fewer characters than a header.
-    let fits =
-        |name: &str| name.bytes().all(|own| own.is_ascii_alphanumeric() || b"-_.".contains(&own));
+    let fits = |name: &str| {
+        name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
+    };
     xml.element("UserMetadata", |xml| {
         for (name, value) in properties.iter().filter(|(name, _)| is_metadata(name) && fits(name)) {
             let name = if name.starts_with(USER_PREFIX) { capitalized(name) } else { name.clone() };
@@ -86,7 +87,7 @@ pub fn is_metadata(name: &str) -> bool {
 }
 
 fn bytes_of(stored: &str) -> Vec<u8> {
-    stored.chars().map(|own| own as u8).collect()
+    stored.chars().map(|letter| letter as u8).collect()
 }
 
 /// Such as `X-Amz-Meta-Team`, which is how MinIO's clients look a name up.

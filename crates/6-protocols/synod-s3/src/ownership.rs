@@ -43,7 +43,7 @@ pub fn is_enforced(bucket: &Properties) -> bool {
 }
 
 fn find(name: &str) -> Option<&'static str> {
-    WITH_ACLS.into_iter().chain([ENFORCED]).find(|own| *own == name.trim())
+    WITH_ACLS.into_iter().chain([ENFORCED]).find(|known| *known == name.trim())
 }
 
 const WITH_ACLS: [&str; 2] = ["BucketOwnerPreferred", "ObjectWriter"];

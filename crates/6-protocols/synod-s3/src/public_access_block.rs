@@ -20,14 +20,14 @@ impl PublicAccessBlock {
     /// From the properties of a bucket.
     pub fn of(bucket: &Properties) -> Self {
         let stored = bucket.get(PUBLIC_ACCESS_BLOCK).map_or("", String::as_str);
-        Self::from_options(NAMES.map(|name| stored.split(',').any(|own| own == name)))
+        Self::from_options(NAMES.map(|name| stored.split(',').any(|option| option == name)))
     }
 
     /// Reads the body of PutPublicAccessBlock. An unknown option is refused: it may be meant to block more.
     pub fn parse(xml: &[u8]) -> Result<Self> {
         let mut options = [None; 4];
         for Element { name, text, .. } in Element::parse(xml, ROOT)?.children {
-            let index = NAMES.iter().position(|own| *own == name);
+            let index = NAMES.iter().position(|known| *known == name);
             match (index, text.trim().to_ascii_lowercase().parse::<bool>()) {
                 (Some(index), Ok(value)) if options[index].is_none() => {
                     options[index] = Some(value);

@@ -45,7 +45,7 @@ impl Endpoint {
         };
         let http_scheme = |word: &str| {
             let mut all = schemes.iter().chain(&[("http", "http"), ("https", "https")]);
-            all.find(|(own, _)| word.eq_ignore_ascii_case(own)).map(|(_, http)| *http)
+            all.find(|(scheme, _)| word.eq_ignore_ascii_case(scheme)).map(|(_, http)| *http)
         };
         let (name, scheme) = match prefix.split_once('+') {
             Some((name, scheme)) if is_name(name) => (Some(name), Some(scheme)),
@@ -80,7 +80,7 @@ impl Endpoint {
         let (own_keys, asked_keys) = (distinct_keys(&endpoints), distinct_keys(&advertised));
         let is_for_all = advertised.len() == 1 && known.is_empty();
         let is_by_key =
-            own_keys.as_ref().zip(asked_keys).is_some_and(|(own, asked)| asked.is_subset(own));
+            own_keys.as_ref().zip(asked_keys).is_some_and(|(keys, asked)| asked.is_subset(keys));
         let is_by_position = advertised.len() == endpoints.len() && asked.is_empty();
         if !(advertised.is_empty() || is_for_all || is_by_key || is_by_position) {
             let (listening, advertised) = (endpoints.len(), advertised.len());
@@ -90,10 +90,10 @@ impl Endpoint {
         for (index, endpoint) in endpoints.iter_mut().enumerate() {
             let paired = match (is_for_all, is_by_key) {
                 (true, _) => advertised.first(),
-                (_, true) => advertised.iter().find(|own| own.key == endpoint.key),
+                (_, true) => advertised.iter().find(|entry| entry.key == endpoint.key),
                 _ => advertised.get(index),
             };
-            endpoint.advertised = paired.map(|own| own.url.clone());
+            endpoint.advertised = paired.map(|entry| entry.url.clone());
             endpoint.key = match endpoint.key.take() {
                 key if endpoint.name.is_some() => key,
                 key if count > 1 && own_keys.is_some() => key.or(Some(NO_SCHEME.into())),

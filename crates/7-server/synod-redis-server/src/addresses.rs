@@ -79,7 +79,7 @@ impl Addresses {
         let mut all = vec![address(self.me, own.clone(), self.is_cluster_mode)];
         for (node, (addresses, is_cluster_mode)) in lock(&self.others).iter() {
             let reachable = addresses.for_client_of(endpoint).cloned();
-            all.extend(reachable.map(|own| address(*node, own, *is_cluster_mode)));
+            all.extend(reachable.map(|found| address(*node, found, *is_cluster_mode)));
         }
         all
     }

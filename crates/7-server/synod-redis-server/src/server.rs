@@ -47,7 +47,10 @@ pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Serv
         service,
         mode: mode(&context.settings),
         addresses: Addresses::new(context, endpoints, &bound)?,
-        security: endpoints.iter().map(|own| context.security_of(own)).collect::<Result<_, _>>()?,
+        security: endpoints
+            .iter()
+            .map(|entry| context.security_of(entry))
+            .collect::<Result<_, _>>()?,
         tables: context.tables.clone(),
         rdb_files: RdbFiles::new(context.tables.clone(), &context.data_directory),
         node: context.node.clone(),

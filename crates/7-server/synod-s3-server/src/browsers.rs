@@ -92,7 +92,7 @@ fn sandbox(content_type: &[u8]) -> Option<&'static str> {
     let kind = content_type.to_ascii_lowercase();
     // Browsers take the last type of a list.
     let is_media =
-        MEDIA_TYPES.iter().any(|own| kind.starts_with(own.as_bytes())) && !kind.contains(&b',');
+        MEDIA_TYPES.iter().any(|media| kind.starts_with(media.as_bytes())) && !kind.contains(&b',');
     match &kind[..] {
         // Some browsers show no PDF in a sandbox.
         b"application/pdf" => None,

@@ -90,7 +90,7 @@ impl Listeners {
         protection: Protection,
     ) -> Result<(), BindError> {
         // A program may have replaced the addresses after they were paired.
-        let is_paired = paired.iter().map(|own| &own.url).eq(&options.listen_client);
+        let is_paired = paired.iter().map(|entry| &entry.url).eq(&options.listen_client);
         let count = options.listen_client.len();
         for (index, url) in options.listen_client.iter().enumerate() {
             let sockets = bind_all(std::slice::from_ref(url), &options.client_tls, protection)?;

@@ -55,7 +55,7 @@ impl Network {
 
 fn brokers(client: &mut Connection) -> BTreeSet<String> {
     let brokers = client.try_call(&MetadataRequest::default()).unwrap_or_default().brokers;
-    brokers.iter().map(|own| format!("{}:{}", own.host, own.port)).collect()
+    brokers.iter().map(|broker| format!("{}:{}", broker.host, broker.port)).collect()
 }
 
 /// The addresses in a reply, as `HOST:PORT` or as two words.

@@ -118,7 +118,7 @@ fn it_ends_with_the_commands_code_and_leaves_nothing() {
         let mut process = run.start(&[], &format!("env; {end}"));
         assert_eq!(process.wait(TIMEOUT).code(), Some(code));
         let output = process.stdout();
-        let variables = BTreeMap::from_iter(output.lines().filter_map(|own| own.split_once('=')));
+        let variables = BTreeMap::from_iter(output.lines().filter_map(|line| line.split_once('=')));
         assert!(TcpStream::connect(variables["KAFKA_BROKERS"]).is_err());
         assert!(run.is_clean() && !run.folder.path().join("synod-data").exists());
     }

@@ -112,7 +112,7 @@ messages! {
     ListedOffset {
         index: i32;
         error: ErrorCode;
-        _: Vec<i64>, [..=0] = |own| Vec::from_iter((own.offset >= 0).then_some(own.offset));
+        _: Vec<i64>, [..=0] = |found| Vec::from_iter((found.offset >= 0).then_some(found.offset));
         timestamp: i64, [1..] = -1;
         offset: i64, [1..] = -1;
         leader_epoch: i32, [4..] = -1;

@@ -187,7 +187,7 @@ impl Session<'_> {
             return Ok(response);
         };
         let mut topics = self.broker.topics.cached();
-        if assigned.iter().any(|own| topics.of_coordinator(own.topic_id).is_none()) {
+        if assigned.iter().any(|topic| topics.of_coordinator(topic.topic_id).is_none()) {
             topics = self.broker.topics.latest().await.ok_or(NO_COORDINATOR)?;
         }
         assigned.retain_mut(|own| {

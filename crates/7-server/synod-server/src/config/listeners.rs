@@ -26,13 +26,14 @@ pub(super) fn pair_client_addresses(
         .map_err(|why| Invalid(format!("--listen-client and --advertise-client: {why}")))?;
     for Endpoint { url, advertised, .. } in &mut endpoints {
         // The name had the place of the scheme, which etcd's clients need.
-        if let Some(advertised) = advertised.as_mut().filter(|own| !own.contains("://")) {
+        if let Some(advertised) = advertised.as_mut().filter(|text| !text.contains("://")) {
             advertised
                 .insert_str(0, if options.client_tls.is_for(url) { "https://" } else { "http://" });
         }
     }
-    options.listen_client = endpoints.iter().map(|own| own.url.clone()).collect();
-    options.advertise_client = endpoints.iter().filter_map(|own| own.advertised.clone()).collect();
+    options.listen_client = endpoints.iter().map(|entry| entry.url.clone()).collect();
+    options.advertise_client =
+        endpoints.iter().filter_map(|entry| entry.advertised.clone()).collect();
     extra.client_endpoints = endpoints;
     Ok(())
 }
@@ -52,14 +53,14 @@ pub(super) fn check_security(
     let (users, certified) = (listener_users(&settings), certified_listeners(&settings));
     let flags = users.keys().map(|name| ("--listener-users", name));
     for (flag, name) in flags.chain(certified.iter().map(|name| ("--client-cert-ports", name))) {
-        if !endpoints.iter().any(|own| own.name.as_ref() == Some(name)) {
+        if !endpoints.iter().any(|entry| entry.name.as_ref() == Some(name)) {
             return Err(Invalid(format!(
                 "{flag}: no client, Redis or Kafka listener is named {name}"
             )));
         }
     }
-    let plain = endpoints.iter().filter(|own| !options.client_tls.is_for(&own.url));
-    match plain.flat_map(|own| &own.name).find(|name| certified.contains(name)) {
+    let plain = endpoints.iter().filter(|entry| !options.client_tls.is_for(&entry.url));
+    match plain.flat_map(|entry| &entry.name).find(|name| certified.contains(name)) {
         Some(name) => Err(Invalid(format!("--client-cert-ports: the listener {name} has no TLS"))),
         None => Ok(()),
     }

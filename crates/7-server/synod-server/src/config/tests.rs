@@ -124,7 +124,7 @@ fn the_file_takes_one_advertised_address_or_a_list() {
         let file = format!("listen_kafka = ['a:1', 'b:2']\nadvertise_kafka = {value}");
         let endpoints =
             synod_kafka_server::LISTENER.endpoints(&read(&file, &[]).unwrap().1.settings);
-        let advertised = endpoints.unwrap().into_iter().map(|own| own.advertised.unwrap());
+        let advertised = endpoints.unwrap().into_iter().map(|entry| entry.advertised.unwrap());
         assert_eq!(Vec::from_iter(advertised), expected);
     }
 }

@@ -136,7 +136,7 @@ fn check_ports(options: &ServerOptions, extra: &ExtraOptions) -> Result<(), Conf
     let mut known = vec!["client", "metrics"];
     known.extend(extra.protocols.iter().filter_map(port_name));
     let mut of_ports =
-        address::entries(&ports).filter(|port| !listeners.iter().any(|own| own == port));
+        address::entries(&ports).filter(|port| !listeners.iter().any(|name| name == port));
     let why = match of_ports.find(|port| !known.contains(port)) {
         Some(port) => format!("has no port `{port}`; use none, or some of {}", known.join(",")),
         None if options.client_tls.demands_certificates() => return Ok(()),

@@ -164,12 +164,12 @@ impl Ports {
             };
             let (mut is_exposed, mut skips_login) = (false, name == "peer");
             for (index, one) in sockets.iter().enumerate() {
-                let listener = endpoints.get(index).and_then(|own| own.name.as_ref());
+                let listener = endpoints.get(index).and_then(|entry| entry.name.as_ref());
                 let is_verified = one.is_tls
-                    && (needs_certificate || listener.is_some_and(|own| certified.contains(own)));
+                    && (needs_certificate || listener.is_some_and(|name| certified.contains(name)));
                 if !is_verified && one.socket.local_addr().is_ok_and(|a| !a.ip().is_loopback()) {
                     is_exposed = true;
-                    skips_login |= listener.is_some_and(|own| with_user.contains_key(own));
+                    skips_login |= listener.is_some_and(|name| with_user.contains_key(name));
                 }
             }
             exposed.push((name, is_exposed, skips_login));

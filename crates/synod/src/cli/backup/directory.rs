@@ -206,7 +206,8 @@ async fn buckets_to_copy(
 /// Whether a bucket with these properties gives no effect to ACLs, or to its policy. A restore leaves those
 /// out, because the protection may be missing in the target, or arrive there later than they do.
 fn is_ignored(key: &str, bucket: &Properties) -> bool {
-    let blocks = |option| bucket.get(PUBLIC_ACCESS_BLOCK).is_some_and(|own| own.contains(option));
+    let blocks =
+        |option| bucket.get(PUBLIC_ACCESS_BLOCK).is_some_and(|block| block.contains(option));
     match key {
         ACL => blocks("IgnorePublicAcls") || is_enforced(bucket),
         POLICY => blocks("RestrictPublicBuckets"),
@@ -215,7 +216,7 @@ fn is_ignored(key: &str, bucket: &Properties) -> bool {
 }
 
 fn is_enforced(bucket: &Properties) -> bool {
-    bucket.get(OWNERSHIP).is_some_and(|own| own == "BucketOwnerEnforced")
+    bucket.get(OWNERSHIP).is_some_and(|name| name == "BucketOwnerEnforced")
 }
 
 /// Keeps the properties that a target already has.

@@ -28,7 +28,7 @@ pub fn run(words: &[OsString], client_port: u16, settings: &Settings) -> Outcome
     let mut node = ThrowawayNode::start(client_port, settings)?;
     let addresses = node.wait_until_ready()?;
     let mut regions = ["AWS_REGION", "AWS_DEFAULT_REGION"].into_iter();
-    let region = regions.find_map(|name| std::env::var(name).ok().filter(|own| !own.is_empty()));
+    let region = regions.find_map(|name| std::env::var(name).ok().filter(|text| !text.is_empty()));
     let mut command = Command::new(&words[0]);
     for name in REMOVED {
         command.env_remove(name);
