@@ -136,8 +136,11 @@ impl Request {
                     client = client.with("Range", range);
                 }
                 let page = client.send(method, s3, body);
-                let headers: Value =
-                    page.head.lines().filter_map(|line| line.split_once(": ")).collect();
+                // The recordings have header names in lower case, and HTTP ignores their case.
+                let headers: Value = (page.head.lines())
+                    .filter_map(|line| line.split_once(": "))
+                    .map(|(name, value)| (name.to_ascii_lowercase(), value))
+                    .collect();
                 match page.status {
                     200 | 206 => Some(json!({ "headers": headers, "body": page.html })),
                     503 => None,
