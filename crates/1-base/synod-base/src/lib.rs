@@ -26,6 +26,7 @@ pub mod readable;
 pub mod request_stats;
 pub mod secret_tables;
 pub mod sort;
+pub mod teams;
 pub mod time;
 pub mod units;
 pub mod utf16;

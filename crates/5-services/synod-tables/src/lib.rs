@@ -29,6 +29,7 @@ mod router;
 mod scan;
 mod snapshot;
 mod table;
+mod team;
 mod transaction;
 mod zones;
 
@@ -79,6 +80,8 @@ pub use table::{
     Partition, QUEUE_PREFIX, REDIS_TABLE, Scheme, Settings, Splitting, TOPIC_PREFIX,
     TRANSACTIONS_TABLE, Table, TableChange, hash_of,
 };
+#[doc(hidden)]
+pub use team::{TEAM_PREFIX, Team, TeamState, owner_of_table};
 #[doc(hidden)]
 pub use transaction::HeldTask;
 pub use transaction::{FailedStep, Transaction, TransactionResult, TxnFinish, TxnRecord, TxnTask};

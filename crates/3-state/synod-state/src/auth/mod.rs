@@ -13,6 +13,7 @@ mod machine;
 mod permissions;
 mod record;
 mod rotation;
+mod teams;
 
 pub use limits::{MAX_NAME_BYTES, MAX_RECORD_BYTES};
 pub use machine::{Auth, User};

@@ -24,6 +24,7 @@ use crate::error::TableError;
 use crate::kinds::TableKinds;
 use crate::placement::Load;
 use crate::table::{Table, original_name};
+use crate::team::owner_of_table;
 
 /// All records, with what `select` would otherwise have to compute from all tables.
 #[derive(Default)]
@@ -151,6 +152,7 @@ impl CatalogCopy {
         let tables = names.iter().filter_map(|name| all.catalog.table(name).ok());
         let (tables, mut others) = (Vec::from_iter(tables.cloned()), self.load.clone());
         tables.iter().flat_map(Table::all_partitions).for_each(|one| others.count(&one.nodes, -1));
+        let owners = BTreeSet::from_iter(names.iter().filter_map(|name| owner_of_table(name)));
         Records {
             ledger_revision: all.ledger_revision,
             catalog: Catalog { tables, ledger: all.catalog.ledger.clone() },
@@ -160,6 +162,7 @@ impl CatalogCopy {
             configs: entries(&all.configs, &names),
             quotas: entries(&all.quotas, &names),
             feeds: all.feeds.clone(),
+            teams: entries(&all.teams, &owners),
             deletions: entries(&all.deletions, &names),
             reused: all.reused.clone(),
             replaced: all.replaced.clone(),

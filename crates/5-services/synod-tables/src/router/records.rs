@@ -26,6 +26,7 @@ use crate::kinds::TableKinds;
 use crate::overview::Overview;
 use crate::placement::Load;
 use crate::table::{Settings, Table, UNKNOWN_KIND, released_kind};
+use crate::team::{TEAM_PREFIX, Team};
 
 /// The records of the catalog at one revision: all of them, or those of some tables.
 #[derive(Clone, PartialEq, Default)]
@@ -41,6 +42,7 @@ pub(crate) struct Records {
     /// In bytes, by the catalog name of a `QuotaTarget`.
     pub quotas: BTreeMap<String, u64>,
     pub feeds: BTreeMap<String, Feed>,
+    pub teams: BTreeMap<String, Team>,
     /// By the current name of a table that is deleted, or is being undeleted.
     pub deletions: BTreeMap<String, Deletion>,
     /// The IDs of the deleted topics whose name another topic has had since.
@@ -97,6 +99,8 @@ impl Records {
             set_entry(&mut self.quotas, name, record)?;
         } else if let Some(name) = key.strip_prefix(FEED_PREFIX) {
             set_entry(&mut self.feeds, name, record)?;
+        } else if let Some(name) = key.strip_prefix(TEAM_PREFIX) {
+            set_entry(&mut self.teams, name, record)?;
         } else if let Some(name) = key.strip_prefix(DELETION_PREFIX) {
             set_entry(&mut self.deletions, name, record)?;
         } else if let Some(name) = key.strip_prefix(CATALOG_PREFIX) {
@@ -153,6 +157,7 @@ impl Records {
             assignments,
             deletions,
             feeds,
+            teams,
             reused,
             replaced,
             ..
@@ -176,6 +181,7 @@ impl Records {
         change = write_difference(change, CONFIG_PREFIX, &self.configs, configs);
         change = write_difference(change, QUOTA_PREFIX, &self.quotas, quotas);
         change = write_difference(change, FEED_PREFIX, &self.feeds, feeds);
+        change = write_difference(change, TEAM_PREFIX, &self.teams, teams);
         change = write_difference(change, DELETION_PREFIX, &self.deletions, deletions);
         change = self.change_cursors(&Vec::from_iter(feeds.values()), change);
         if *protocols != self.protocols {

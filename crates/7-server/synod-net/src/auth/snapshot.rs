@@ -56,6 +56,12 @@ impl AuthSnapshot {
         !self.enabled || self.user(who).is_some()
     }
 
+    /// The team of a client that is logged in.
+    #[doc(hidden)]
+    pub fn team_of(&self, who: &Identity) -> Option<&str> {
+        self.auth.team_of(who)
+    }
+
     /// Whether the client has this access to the key.
     pub fn allows(&self, who: &Identity, access: Access, key: &str) -> bool {
         let range = || KeyRange::one(Bytes::copy_from_slice(key.as_bytes()));
