@@ -292,6 +292,26 @@ fn command_rules_apply_in_order_and_also_in_scripts_and_transactions() {
 }
 
 #[test]
+fn a_user_who_may_not_flush_cannot_erase_or_freeze_the_keys_with_a_move() {
+    let nodes = Nodes::start(1);
+    let (root, shop) = (&mut ask_for_users(&nodes), &mut nodes.client(0));
+    for rules in ["+@read +@write -flushdb", "+@all -flushall", "+@all -@dangerous"] {
+        talk(root, &format!("ACL SETUSER shop reset on >s ~* {rules} -> OK"));
+        talk(
+            shop,
+            "AUTH shop s -> OK
+             SET a 1 -> OK
+             SYNOD.MOVE FREEZE -> NOPERM
+             SYNOD.MOVE BEGIN old REPLACE -> NOPERM
+             SYNOD.APPLY 1 name a b 0 x -> NOPERM
+             INCR a -> 2",
+        );
+    }
+    talk(root, "ACL SETUSER shop +synod.move -> OK");
+    talk(shop, "SYNOD.MOVE FREEZE -> OK\nINCR a -> READONLY");
+}
+
+#[test]
 fn the_commands_that_redis_has_too_are_in_the_same_categories() {
     let Some(redis) = RealRedis::start(&[]) else { return };
     let nodes = Nodes::start(1);

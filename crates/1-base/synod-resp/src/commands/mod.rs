@@ -32,7 +32,7 @@ pub struct Spec {
     /// Which words are keys.
     pub keys: Keys,
     is_subcommand: bool,
-    /// A bit for each ACL category.
+    /// A bit for each ACL category of its row.
     categories: u32,
 }
 
@@ -86,13 +86,23 @@ impl Spec {
         self.flags & !ALL_PARTITIONS == READ
     }
 
-    /// Whether it belongs to this ACL category.
+    /// Whether it belongs to this ACL category. Synod's own commands belong to none, because a rule that was
+    /// written for Redis must not grant more here.
     #[must_use]
     pub fn is_in(&self, category: &[u8]) -> bool {
-        match category {
-            b"slow" => !self.is_in(b"fast"),
-            _ => categories::bit(category).is_some_and(|bit| self.categories & bit != 0),
-        }
+        self.is_denied_with(category) && !self.name.starts_with("synod.")
+    }
+
+    /// Whether the rule `-@category` denies it.
+    fn is_denied_with(&self, category: &[u8]) -> bool {
+        categories::bit(category).is_some_and(|bit| self.categories & bit != 0)
+    }
+
+    /// Whether it is one of the commands with which a move erases or freezes all keys.
+    fn controls_move(&self) -> bool {
+        self.name.starts_with("synod.")
+            && self.is_denied_with(b"admin")
+            && self.is_denied_with(b"write")
     }
 
     /// Whether its arguments must be kept out of logs.
@@ -145,7 +155,7 @@ pub fn all() -> &'static [Spec] {
 
 /// The names of the ACL categories.
 pub fn category_names() -> impl Iterator<Item = &'static str> {
-    categories::CATEGORIES.iter().map(|own| own.0)
+    categories::CATEGORIES.into_iter()
 }
 
 /// Looks up a command by name, ignoring case.
@@ -192,8 +202,8 @@ struct Index {
 
 static INDEX: LazyLock<Index> = LazyLock::new(|| {
     let mut index = Index { specs: Vec::new(), buckets: vec![Vec::new(); BUCKETS] };
-    let categories = categories::by_command();
-    for &(flags, keys, commands) in table::ROWS {
+    for &(flags, keys, categories, commands) in table::ROWS {
+        let categories = categories::bits(categories);
         for command in commands.split_whitespace() {
             let (name, arity) = command.split_once(':').expect("each has its arity");
             let (id, arity) = (index.specs.len(), arity.parse().expect("it is a number"));
@@ -205,7 +215,7 @@ static INDEX: LazyLock<Index> = LazyLock::new(|| {
                 flags,
                 keys,
                 is_subcommand: name.contains('|'),
-                categories: categories.get(name).copied().unwrap_or(0),
+                categories,
             });
         }
     }

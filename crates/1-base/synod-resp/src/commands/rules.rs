@@ -17,7 +17,7 @@ impl CommandRules {
         let line_allows = |line: &[u8]| {
             let mut rules = line.rsplit(|byte| *byte == b' ').filter_map(<[u8]>::split_first);
             rules
-                .find(|(_, subject)| covers(subject, spec, first_argument))
+                .find(|(sign, subject)| covers(**sign, subject, spec, first_argument))
                 .is_some_and(|(sign, _)| *sign == b'+')
         };
         self.0.is_empty()
@@ -89,9 +89,12 @@ fn check_first_argument(subject: &str) -> Result<(), &'static str> {
     }
 }
 
-fn covers(subject: &[u8], spec: &Spec, first_argument: Option<&Bytes>) -> bool {
+fn covers(sign: u8, subject: &[u8], spec: &Spec, first_argument: Option<&Bytes>) -> bool {
     match subject {
         b"@all" => true,
+        // An ACL from Redis does not name Synod's commands, so they are denied with what they resemble.
+        b"flushall" if sign == b'-' && spec.controls_move() => true,
+        [b'@', category @ ..] if sign == b'-' => spec.is_denied_with(category),
         [b'@', category @ ..] => spec.is_in(category),
         _ => match subject.strip_prefix(spec.name.as_bytes()) {
             Some([b'|', wanted @ ..]) => {
@@ -123,3 +126,49 @@ const NEWER_COMMANDS: &str = "
     arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset
     arnext arop arring arscan arseek arset
     vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim";
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::commands::{all, category_names};
+
+    /// Synod's own commands that these rules allow.
+    fn own_commands(line: &str) -> Vec<&'static str> {
+        let mut rules = CommandRules::default();
+        line.split(' ').for_each(|rule| rules.push(rule.as_bytes()).unwrap());
+        let allowed = all().iter().filter(|spec| rules.allow(spec, None)).map(|spec| spec.name);
+        allowed.filter(|name| name.starts_with("synod.")).collect()
+    }
+
+    #[test]
+    fn each_command_is_declared_once() {
+        assert_eq!(BTreeSet::from_iter(all().iter().map(|spec| spec.name)).len(), all().len());
+    }
+
+    #[test]
+    fn no_category_grants_a_command_of_synod() {
+        let every = Vec::from_iter(category_names().map(|name| format!("+@{name}"))).join(" ");
+        assert_eq!(own_commands(&format!("-@all {every} +flushall")), [""; 0]);
+        assert_eq!(own_commands("-@all +synod.lock +@read"), ["synod.lock"]);
+    }
+
+    #[test]
+    fn a_denial_from_redis_also_denies_the_commands_that_resemble_it() {
+        for (line, allows_move, allows_lock) in [
+            ("+@all", true, true),
+            ("+@all -@dangerous", false, true),
+            ("+@all -@admin", false, true),
+            ("+@all -flushall", false, true),
+            ("+@all -@write", false, false),
+            ("+@all -@write -flushall +synod.move +synod.apply", true, false),
+        ] {
+            let allowed = own_commands(line);
+            for name in ["synod.move|begin", "synod.move|freeze", "synod.apply"] {
+                assert_eq!(allowed.contains(&name), allows_move, "{line}: {name}");
+            }
+            assert_eq!(allowed.contains(&"synod.lock"), allows_lock, "{line}");
+        }
+    }
+}
