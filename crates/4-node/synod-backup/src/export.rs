@@ -88,6 +88,9 @@ impl<'a> Export<'a> {
         let mut settings = database.bucket(bucket::AUTH);
         settings.put(b"authEnabled", &[u8::from(auth.enabled)])?;
         settings.put(b"authRevision", &auth.revision.max(1).to_be_bytes())?;
+        if auth.next_generation > 0 {
+            settings.put(b"synodGeneration", &u64::from(auth.next_generation).to_be_bytes())?;
+        }
         settings.finish()?;
         let mut roles = database.bucket(bucket::AUTH_ROLES);
         for role in &auth.roles {

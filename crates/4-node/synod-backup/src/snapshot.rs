@@ -153,6 +153,12 @@ impl<'a> Snapshot<'a> {
             match key {
                 b"authEnabled" => auth.enabled = value == [1],
                 b"authRevision" => auth.revision = read_number(bucket::AUTH, value)?,
+                b"synodGeneration" => {
+                    auth.next_generation =
+                        u32::try_from(read_number(bucket::AUTH, value)?).map_err(|error| {
+                            RecordError { bucket: bucket::AUTH, why: error.to_string() }
+                        })?;
+                }
                 _ => {}
             }
             Ok(ControlFlow::Continue(()))

@@ -108,10 +108,12 @@ fn origin() -> Origin {
         auth: Auth {
             enabled: true,
             revision: 5,
+            next_generation: 3,
             users: vec![AuthUser {
                 name: "root".into(),
                 password_hash: "hash".into(),
                 earlier_hashes: vec!["original".into()],
+                generation: 2,
                 roles: vec!["root".into()],
                 no_password: false,
             }],

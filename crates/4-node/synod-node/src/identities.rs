@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use synod_base::{Instant, Wire};
+use synod_base::{FormatVersion, Instant, Wire};
 use synod_state::auth::{Access, AuthCommand, AuthRefusal, Identity};
 use synod_state::kv::{Command, KeyRange};
 
@@ -176,6 +176,12 @@ impl Node {
         if !self.state.auth.is_within_limits(&command) {
             return Err(RequestError::TooLarge);
         }
+        let command = match command {
+            AuthCommand::UserDelete { name } if self.format() >= FormatVersion::V6 => {
+                AuthCommand::UserDeleteWithCertificates { name }
+            }
+            other => other,
+        };
         let item = Item::Auth(self.identities.of(token).clone(), command).to_bytes();
         self.propose_item(deadline, token, item, None)
     }

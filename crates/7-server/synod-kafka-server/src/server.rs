@@ -18,7 +18,6 @@ use synod_node::Identity;
 use synod_protocol::{
     Context, Endpoint, EndpointSecurity, PeerExchange, Service, Sockets, TcpPort,
 };
-use synod_state::auth::AuthRevision;
 use synod_topics::CALL_PATH;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -124,11 +123,9 @@ impl KafkaServer {
                 }
             },
         };
-        let name = name.or(security.user.clone().map(CommonName));
-        // No change of a password invalidates a certificate.
-        let certified =
-            |CommonName(name)| Identity::User { name, proved_at: AuthRevision(u64::MAX) };
-        let client = Client::new(self, name.map_or(Identity::Nobody, certified), Some(ends));
+        let name = name.or(security.user.clone().map(CommonName::any));
+        let who = name.map_or(Identity::Nobody, |name| name.identity());
+        let client = Client::new(self, who, Some(ends));
         if self.port.wait_until_ready().await {
             // The first poll may not have run yet.
             client.addresses().await;

@@ -11,7 +11,7 @@ use synod_node::{Identity, Request, RequestError};
 use synod_redis::{Access, Address, Host, ProcessStats, RdbFile, RedisMode};
 use synod_resp::Reply;
 use synod_resp::commands::Spec;
-use synod_state::auth::{AuthQuestion, AuthRefusal, AuthRevision, ROOT};
+use synod_state::auth::{AuthQuestion, AuthRefusal, ROOT};
 use tokio::sync::watch;
 
 use super::acl::record;
@@ -20,8 +20,6 @@ use super::{RedisServer, acl, objects, permissions};
 
 /// Whom `AUTH` means if it names nobody.
 pub(super) const DEFAULT_USER: &str = "default";
-/// No change of a password makes a certificate void.
-pub(super) const BY_CERTIFICATE: AuthRevision = AuthRevision(u64::MAX);
 
 pub(super) struct Client {
     server: Arc<RedisServer>,
@@ -46,10 +44,7 @@ impl Client {
         port: u16,
         socket: usize,
     ) -> Client {
-        let who = match certified {
-            Some(CommonName(name)) => Identity::User { name, proved_at: BY_CERTIFICATE },
-            None => Identity::Nobody,
-        };
+        let who = certified.map_or(Identity::Nobody, |name| name.identity());
         let (users, access) = (server.users.clone(), Access::Unauthenticated);
         let mut client = Client {
             server,

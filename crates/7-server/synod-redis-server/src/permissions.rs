@@ -13,7 +13,7 @@ use synod_state::auth::{Permission, ROOT, RangePermissions};
 use synod_state::kv::KeyRange;
 
 use crate::acl::{ranges, record, role_of};
-use crate::client::{BY_CERTIFICATE, DEFAULT_USER};
+use crate::client::DEFAULT_USER;
 
 pub(super) const PREFIX: &[u8] = b"synod/redis/";
 
@@ -29,7 +29,7 @@ pub fn access(known: &AuthSnapshot, who: &Identity) -> Access {
             // A login that the Redis port would refuse gives no keys here either.
             let is_accepted = record::of(known, name).is_none_or(|own| {
                 own.is_on
-                    && (*proved_at == BY_CERTIFICATE
+                    && (proved_at.is_of_certificate()
                         || own.accepts_any_password
                         || record::has_cluster_password(&own))
             });
@@ -43,7 +43,7 @@ pub fn access(known: &AuthSnapshot, who: &Identity) -> Access {
 /// and a client that `was_admitted` without one stays when the default user gets a password.
 pub(super) fn client_access(known: &AuthSnapshot, who: &Identity, was_admitted: bool) -> Access {
     let (name, is_certified) = match who {
-        Identity::User { name, proved_at } => (Some(&**name), *proved_at == BY_CERTIFICATE),
+        Identity::User { name, proved_at } => (Some(&**name), proved_at.is_of_certificate()),
         _ => (None, false),
     };
     // A certificate may be meant only for TLS, or for other protocols.

@@ -136,7 +136,7 @@ impl RedisServer {
             };
             return drop(timeout(CLOSE_TIMEOUT, reject).await);
         }
-        let certified = certified.or(self.security[index].user.clone().map(CommonName));
+        let certified = certified.or(self.security[index].user.clone().map(CommonName::any));
         let host = Client::new(self.clone(), certified, port, index);
         self.service.clone().serve(stream, ends, Box::new(host)).await;
     }

@@ -42,7 +42,7 @@ pub use memory::half_of_this_machine;
 pub use metrics::JobMetrics;
 pub use options::{JobsOptions, TooLittleMemory};
 pub use permissions::check_job_records;
-pub use query::{read_job, read_jobs};
+pub use query::{read_job, read_jobs, read_jobs_within};
 pub use redaction::redact_row;
 pub use service::JOBS_PAUSED_KEY;
 pub use stores::{
@@ -50,8 +50,8 @@ pub use stores::{
     open_bucket_folder, stores_of_job,
 };
 pub use submit::{
-    Cancelling, SubmitError, cancel_job, follow_job, retry_job, retry_job_with, submit, submit_job,
-    submit_job_with, submit_with, wait_for_job,
+    Cancelling, SubmitError, TEAM_VARIABLE, cancel_job, follow_job, retry_job, retry_job_with,
+    submit, submit_job, submit_job_with, submit_with, wait_for_job,
 };
 pub use worker::{FIRST_REQUEST_TIMEOUT, Worker, status_pages};
 

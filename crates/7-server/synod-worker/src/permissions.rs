@@ -28,8 +28,10 @@ use super::stores::{
     file_input_ranges, file_output_range, input_range, output_range, table_range, topic_range,
 };
 
+/// The prefix of the records of all jobs.
+pub(super) const JOBS: &str = "synod/jobs/job/";
 /// Below each of these, a job's keys start with its ID and a slash.
-const JOB_PREFIXES: [&str; 2] = ["synod/jobs/job/", FILES];
+const JOB_PREFIXES: [&str; 2] = [JOBS, FILES];
 
 /// Refuses a command that creates or changes a job which needs more permissions than `who` has. Otherwise,
 /// returns the conditions that must hold when the command is applied.
@@ -185,7 +187,7 @@ fn job_of(key: &[u8]) -> Option<(JobId, KeyRange)> {
     Some((id.parse().ok()?, KeyRange::prefix(format!("{prefix}{id}/"))))
 }
 
-fn part_below(prefix: &'static str, range: &KeyRange) -> Option<KeyRange> {
+pub(super) fn part_below(prefix: &'static str, range: &KeyRange) -> Option<KeyRange> {
     let all = KeyRange::prefix(prefix);
     let key = Ord::max(&range.key, &all.key).clone();
     let end = if range.contains(&all.range_end) { &all.range_end } else { &range.range_end };

@@ -10,6 +10,8 @@ use synod_jobs::cluster::records::decode;
 use synod_jobs::cluster::{JobId, JobRecord, View};
 use synod_state::kv::{KeyRange, KeyValue, RangeRequest};
 
+use crate::permissions::{JOBS, part_below};
+
 /// Records read at once.
 const PAGE_RECORDS: i64 = 500;
 
@@ -18,32 +20,30 @@ pub async fn read_jobs<K: Kv>(kv: &K) -> Result<View, ClientError> {
     read_jobs_as(kv, Consistency::Linearizable).await
 }
 
+/// Like [`read_jobs`], for a user who may read only these ranges of keys.
+pub async fn read_jobs_within<K: Kv>(kv: &K, readable: &[KeyRange]) -> Result<View, ClientError> {
+    let read = || read_jobs_once(kv, readable, Consistency::Linearizable);
+    retry_if_compacted(read, |error| Some(error)).await
+}
+
 /// Like `read_jobs`, with the given consistency.
 pub(super) async fn read_jobs_as<K: Kv>(
     kv: &K,
     consistency: Consistency,
 ) -> Result<View, ClientError> {
-    retry_if_compacted(|| read_jobs_once(kv, consistency), |error| Some(error)).await
+    let all = [KeyRange::prefix(PREFIX)];
+    retry_if_compacted(|| read_jobs_once(kv, &all, consistency), |error| Some(error)).await
 }
 
-async fn read_jobs_once<K: Kv>(kv: &K, consistency: Consistency) -> Result<View, ClientError> {
+async fn read_jobs_once<K: Kv>(
+    kv: &K,
+    readable: &[KeyRange],
+    consistency: Consistency,
+) -> Result<View, ClientError> {
     let mut reader = Reader::new(kv, consistency);
     reader.prefix(format!("{PREFIX}worker/")).await?;
-    let all = KeyRange::prefix(format!("{PREFIX}job/"));
-    let mut rest = all.clone();
-    while let Some(first) = reader.first_key(rest.clone()).await? {
-        let next = match Key::parse(&first) {
-            Some(Key::Job(id, _)) => {
-                let has_ended = reader.record(&id).await?;
-                if !has_ended {
-                    reader.tasks(&id).await?;
-                }
-                end_of(id.prefix())
-            }
-            // A key from a newer version: skip only this one.
-            _ => [&first[..], &[0]].concat().into(),
-        };
-        rest = KeyRange { key: next, ..all.clone() };
+    for range in readable.iter().filter_map(|range| part_below(JOBS, range)) {
+        reader.jobs(range).await?;
     }
     Ok(reader.finish())
 }
@@ -109,6 +109,27 @@ impl<'a, K: Kv> Reader<'a, K> {
         let value = found.first().map(|kv| kv.value.clone());
         self.found.extend(found);
         Ok(value)
+    }
+
+    async fn jobs(&mut self, mut rest: KeyRange) -> Result<(), ClientError> {
+        while let Some(first) = self.first_key(rest.clone()).await? {
+            let next = match Key::parse(&first) {
+                Some(Key::Job(id, _)) => {
+                    let has_ended = self.record(&id).await?;
+                    if !has_ended {
+                        self.tasks(&id).await?;
+                    }
+                    end_of(id.prefix())
+                }
+                // A key from a newer version: skip only this one.
+                _ => [&first[..], &[0]].concat().into(),
+            };
+            if !rest.contains(&next) {
+                break;
+            }
+            rest.key = next;
+        }
+        Ok(())
     }
 
     /// Reads the record of a job; whether it says that the job has ended.

@@ -28,7 +28,8 @@ use super::retry::with_retries;
 use super::sending::{Stored, gone, remove, send};
 use super::stores::{is_file_url, local_stores};
 
-const TEAM_VARIABLE: &str = "SYNOD_JOB_TEAM";
+/// The environment variable that names the team of a user's jobs.
+pub const TEAM_VARIABLE: &str = "SYNOD_JOB_TEAM";
 
 /// Why a submitted job has no result.
 #[derive(Debug, Error)]

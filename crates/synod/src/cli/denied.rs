@@ -54,7 +54,13 @@ fn needed_right(matches: &ArgMatches) -> Option<String> {
         ("tasks", "submit" | "cancel" | "retry") | ("work", _) => on("readwrite", "queue"),
         ("counters", "get") => Some(format!("read on key {}", text("name")?)),
         ("lock", _) => Some(format!("readwrite on the key prefix {}/", text("name")?)),
-        ("jobs", "list") => Some("read on the key prefix synod/jobs/".into()),
+        ("jobs", "list") => {
+            Some("a team's name in SYNOD_JOB_TEAM, or read on the key prefix synod/jobs/".into())
+        }
+        ("services", "register") => Some(
+            "readwrite on the service's keys and, for the tag gateway, write on key synod/gateway/routes"
+                .into(),
+        ),
         ("tables", "create" | "alter" | "delete" | "undelete" | "split" | "merge")
         | ("members", "add" | "remove" | "promote")
         | ("backups" | "snapshots" | "compact", _) => Some("the root role".into()),

@@ -25,6 +25,7 @@ wire!(enum AuthCommand {
     11 => RoleRevokePermission { role, range },
     12 => UserAddPassword { name, password },
     13 => UserDropOldPassword { name },
+    14 => UserDeleteWithCertificates { name },
 });
 
 #[cfg(test)]
@@ -47,6 +48,7 @@ mod tests {
             AuthCommand::UserAdd { name: name.clone(), password: Some(password.clone()) },
             AuthCommand::UserAdd { name: name.clone(), password: None },
             AuthCommand::UserDelete { name: name.clone() },
+            AuthCommand::UserDeleteWithCertificates { name: name.clone() },
             AuthCommand::UserAddPassword { name: name.clone(), password: password.clone() },
             AuthCommand::UserDropOldPassword { name: name.clone() },
             AuthCommand::UserChangePassword { name: name.clone(), password },

@@ -17,6 +17,31 @@ pub const ROOT: &str = "root";
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct AuthRevision(pub u64);
 
+/// A login by certificate counts as proved after every real revision, so no new password ends it.
+#[doc(hidden)]
+impl AuthRevision {
+    /// The `proved_at` of a certificate for this generation of its user. Without a generation, it is valid
+    /// for any user of its name.
+    #[must_use]
+    pub fn of_certificate(generation: Option<u32>) -> Self {
+        AuthRevision(generation.map_or(u64::MAX, |own| FIRST_OF_CERTIFICATES + u64::from(own)))
+    }
+
+    /// Whether a certificate, and not a password, has proved the login.
+    #[must_use]
+    pub fn is_of_certificate(self) -> bool {
+        self.0 >= FIRST_OF_CERTIFICATES
+    }
+
+    /// The generation of the user for whom the login's certificate was issued, if it names one.
+    #[must_use]
+    pub fn generation(self) -> Option<u32> {
+        self.0.checked_sub(FIRST_OF_CERTIFICATES)?.try_into().ok()
+    }
+}
+
+const FIRST_OF_CERTIFICATES: u64 = 1 << 63;
+
 /// On whose behalf a request is made. Every protocol maps its credentials to this type.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub enum Identity {
@@ -126,6 +151,11 @@ pub enum AuthCommand {
     },
     /// Ends a rotation, and the logins that were made with the old password. Needs format 5.
     UserDropOldPassword {
+        name: String,
+    },
+    /// What a node proposes for `UserDelete` from format 6: a later user of this name is of another
+    /// generation, for which the deleted one's certificates are not valid.
+    UserDeleteWithCertificates {
         name: String,
     },
 }

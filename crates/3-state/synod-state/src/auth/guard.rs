@@ -103,6 +103,9 @@ impl Auth {
         if proved_at < user.since {
             return Err(AuthRefusal::OldRevision);
         }
+        if self.is_of_other_generation(name, proved_at) {
+            return Err(AuthRefusal::PermissionDenied);
+        }
         Ok(match user.roles.contains(ROOT) {
             true => Privileges::Unrestricted,
             false => Privileges::User(range_permissions),

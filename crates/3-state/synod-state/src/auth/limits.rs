@@ -59,6 +59,7 @@ impl Auth {
             | AuthCommand::Disable
             | AuthCommand::UserAdd { .. }
             | AuthCommand::UserDelete { .. }
+            | AuthCommand::UserDeleteWithCertificates { .. }
             | AuthCommand::UserChangePassword { .. }
             | AuthCommand::UserAddPassword { .. }
             | AuthCommand::UserDropOldPassword { .. }

@@ -9,6 +9,7 @@ use std::ops::ControlFlow;
 use synod_base::Wire;
 use synod_storage::engine::{EngineError, EngineRead, Space, WriteBatch};
 
+use super::generations::Generations;
 use super::limits::{MAX_SENDABLE_RECORD_BYTES, is_storable};
 use super::permissions::RangePermissions;
 use super::{
@@ -26,6 +27,7 @@ pub struct Auth {
     roles: BTreeMap<String, Vec<Permission>>,
     /// The merged permissions of each user, rebuilt when its roles or their permissions change.
     pub(super) range_permissions: BTreeMap<String, RangePermissions>,
+    pub(super) generations: Generations,
 }
 
 /// The cluster-wide authentication state.
@@ -64,6 +66,10 @@ impl Auth {
                 Ok(record::Record::State(state)) => auth.state = state,
                 Ok(record::Record::User(name, user)) => drop(auth.users.insert(name, user)),
                 Ok(record::Record::Role(name, role)) => drop(auth.roles.insert(name, role)),
+                Ok(record::Record::Generation(name, generation)) => {
+                    auth.generations.of_users.insert(name, generation);
+                }
+                Ok(record::Record::NextGeneration(next)) => auth.generations.next = next,
                 Err(error) => {
                     damage = Some(error);
                     return ControlFlow::Break(());
@@ -136,9 +142,16 @@ impl Auth {
                 }
             }
             AuthCommand::UserAdd { name, password } => {
-                self.add_user(name, password.clone(), revision)?
+                self.add_user(name, password.clone(), revision)?;
+                self.set_generation(name, self.next_generation(), batch);
+                true
             }
-            AuthCommand::UserDelete { name } => self.delete_user(name)?,
+            AuthCommand::UserDelete { name } => self.delete_user(name, batch)?,
+            AuthCommand::UserDeleteWithCertificates { name } => {
+                self.delete_user(name, batch)?;
+                self.raise_next_generation(self.next_generation().saturating_add(1), batch);
+                true
+            }
             AuthCommand::UserChangePassword { name, password } => {
                 let user = self.users.get_mut(name).ok_or(AuthRefusal::UserNotFound)?;
                 // A certificate-only user has no password to change.
@@ -199,6 +212,10 @@ impl Auth {
                 _ => {}
             }
             next.apply(command, &mut changes)?;
+            // A user who is replaced keeps its certificates, as with a new password.
+            if let AuthCommand::UserAdd { name, .. } = command {
+                next.set_generation(name, self.generation(name), &mut changes);
+            }
         }
         if next.is_enabled() && !next.user(ROOT).is_some_and(|root| root.roles.contains(ROOT)) {
             return Err(AuthRefusal::RootRoleMissing);
@@ -282,11 +299,12 @@ impl Auth {
         Ok(true)
     }
 
-    fn delete_user(&mut self, name: &str) -> Result<bool, AuthRefusal> {
+    fn delete_user(&mut self, name: &str, batch: &mut WriteBatch) -> Result<bool, AuthRefusal> {
         if self.state.enabled && name == ROOT {
             return Err(AuthRefusal::InvalidManagement);
         }
         self.users.remove(name).ok_or(AuthRefusal::UserNotFound)?;
+        self.set_generation(name, 0, batch);
         Ok(true)
     }
 
@@ -366,6 +384,7 @@ impl Auth {
         match command {
             AuthCommand::UserAdd { name, .. }
             | AuthCommand::UserDelete { name }
+            | AuthCommand::UserDeleteWithCertificates { name }
             | AuthCommand::UserGrantRole { name, .. }
             | AuthCommand::UserRevokeRole { name, .. } => self.merge_permissions(name),
             AuthCommand::RoleAdd { role }
@@ -402,6 +421,7 @@ impl Auth {
             AuthCommand::Enable { .. } | AuthCommand::Disable => {}
             AuthCommand::UserAdd { name, .. }
             | AuthCommand::UserDelete { name }
+            | AuthCommand::UserDeleteWithCertificates { name }
             | AuthCommand::UserChangePassword { name, .. }
             | AuthCommand::UserAddPassword { name, .. }
             | AuthCommand::UserDropOldPassword { name }

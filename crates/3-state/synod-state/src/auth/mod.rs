@@ -5,8 +5,9 @@
 //! generated here: commands carry hashed passwords and the token key.
 //!
 //! `machine.rs` applies changes, `permissions.rs` merges ranges, `guard.rs` authorizes requests,
-//! `record.rs` encodes the records, and `limits.rs` bounds their size.
+//! `generations.rs` ends certificates, `record.rs` encodes the records, and `limits.rs` bounds their size.
 
+mod generations;
 mod guard;
 mod limits;
 mod machine;

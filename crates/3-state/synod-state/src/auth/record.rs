@@ -13,16 +13,20 @@ pub const PREFIX: &[u8] = b"auth/";
 const STATE: &[u8] = b"auth/state";
 const USER: &[u8] = b"auth/user/";
 const ROLE: &[u8] = b"auth/role/";
+const GENERATION: &[u8] = b"auth/cert/";
+const NEXT_GENERATION: &[u8] = b"auth/generation";
 
 /// Where the name starts in the key of a user or a role.
 pub const NAME_OFFSET: usize = USER.len();
-const _: () = assert!(ROLE.len() == NAME_OFFSET);
+const _: () = assert!(ROLE.len() == NAME_OFFSET && GENERATION.len() == NAME_OFFSET);
 
 /// What a record holds.
 pub enum Record {
     State(State),
     User(String, User),
     Role(String, Vec<Permission>),
+    Generation(String, u32),
+    NextGeneration(u32),
 }
 
 wire!(struct State { enabled, revision, token_key });
@@ -59,6 +63,16 @@ pub fn role_key(name: &str) -> Bytes {
     [ROLE, name.as_bytes()].concat().into()
 }
 
+/// The key of a user's generation.
+pub fn generation_key(name: &str) -> Bytes {
+    [GENERATION, name.as_bytes()].concat().into()
+}
+
+/// The key of the generation of new users.
+pub fn next_generation_key() -> Bytes {
+    Bytes::from_static(NEXT_GENERATION)
+}
+
 /// The record of the state.
 pub fn state(state: &State) -> (Bytes, Bytes) {
     (Bytes::from_static(STATE), state.to_bytes())
@@ -80,6 +94,10 @@ pub fn decode(key: &[u8], value: &[u8]) -> Result<Record, EngineError> {
         User::from_bytes(value).map(|user| Record::User(name, user))
     } else if let Some(name) = name(ROLE) {
         Vec::from_bytes(value).map(|role| Record::Role(name, role))
+    } else if let Some(name) = name(GENERATION) {
+        u32::from_bytes(value).map(|generation| Record::Generation(name, generation))
+    } else if key == NEXT_GENERATION {
+        u32::from_bytes(value).map(Record::NextGeneration)
     } else {
         return Err(damaged("unknown record type".to_owned()));
     };

@@ -12,6 +12,8 @@ pub struct Auth {
     pub enabled: bool,
     /// Incremented by each change of users or roles.
     pub revision: u64,
+    /// The generation of new users. etcd ignores it.
+    pub next_generation: u32,
     /// Sorted by name.
     pub users: Vec<AuthUser>,
     /// Sorted by name.
@@ -30,6 +32,8 @@ pub struct AuthUser {
     pub no_password: bool,
     /// After a rotation: the original hash, and then the old one if it is still valid. etcd ignores them.
     pub earlier_hashes: Vec<String>,
+    /// Which certificates are valid for it. etcd ignores it.
+    pub generation: u32,
 }
 
 /// A record of the bucket `authRoles`.
@@ -71,6 +75,8 @@ struct User {
     options: Option<UserOptions>,
     #[prost(string, repeated, tag = "1000")]
     earlier_hashes: Vec<String>,
+    #[prost(uint32, tag = "1001")]
+    generation: u32,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -101,8 +107,9 @@ impl AuthUser {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let options = Some(UserOptions { no_password: self.no_password });
         let (name, password) = (self.name.clone(), self.password_hash.clone());
-        let earlier_hashes = self.earlier_hashes.clone();
-        User { name, password, roles: self.roles.clone(), options, earlier_hashes }.encode_to_vec()
+        let (roles, earlier_hashes) = (self.roles.clone(), self.earlier_hashes.clone());
+        User { name, password, roles, options, earlier_hashes, generation: self.generation }
+            .encode_to_vec()
     }
 
     pub(crate) fn decode(value: &[u8]) -> Result<Self, RecordError> {
@@ -113,6 +120,7 @@ impl AuthUser {
             password_hash: user.password,
             roles: user.roles,
             earlier_hashes: user.earlier_hashes,
+            generation: user.generation,
             no_password: user.options.is_some_and(|options| options.no_password),
         })
     }
@@ -154,6 +162,7 @@ mod tests {
             roles: vec!["root".into(), "reader".into()],
             no_password: false,
             earlier_hashes: Vec::new(),
+            generation: 2,
         };
         assert_eq!(AuthUser::decode(&user.encode()), Ok(user.clone()));
         let without = AuthUser { password_hash: Bytes::new(), no_password: true, ..user };

@@ -109,7 +109,9 @@ fn describe_auth(command: &AuthCommand) -> Description {
         C::Enable { .. } => ("enable auth", String::new()),
         C::Disable => ("disable auth", String::new()),
         C::UserAdd { name, .. } => ("create user", name.clone()),
-        C::UserDelete { name } => ("delete user", name.clone()),
+        C::UserDelete { name } | C::UserDeleteWithCertificates { name } => {
+            ("delete user", name.clone())
+        }
         C::UserChangePassword { name, .. } => ("replace password", name.clone()),
         C::UserAddPassword { name, .. } => ("add password", name.clone()),
         C::UserDropOldPassword { name } => ("drop old password", name.clone()),

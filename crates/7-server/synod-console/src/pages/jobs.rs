@@ -6,7 +6,9 @@ use synod_jobs::cluster::shown::JobRow;
 use synod_net::html;
 use synod_net::html::Html;
 use synod_state::kv::KeyRange;
-use synod_worker::{Cancelling, cancel_job, has_job_permissions, read_job, read_jobs, redact_row};
+use synod_worker::{
+    Cancelling, cancel_job, has_job_permissions, read_job, read_jobs_within, redact_row,
+};
 
 use crate::summary::Summary;
 use crate::widgets::{
@@ -54,7 +56,8 @@ pub(crate) async fn list(request: &PageRequest) -> Result<Page, PageError> {
 
 /// Those that have not ended first; the newest first.
 async fn all(request: &PageRequest) -> Result<Vec<JobRow>, PageError> {
-    let view = read_jobs(&request.store).await?;
+    let readable = request.permissions.within(KeyRange::prefix(PREFIX))?;
+    let view = read_jobs_within(&request.store, &readable).await?;
     let mut all: Vec<_> =
         view.jobs.iter().rev().filter_map(|(id, job)| JobRow::of(id, job, None)).collect();
     for row in &mut all {

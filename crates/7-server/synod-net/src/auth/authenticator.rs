@@ -106,9 +106,7 @@ impl Authenticator {
         let who = match (token(request.headers()), certified) {
             (Some(token), _) if known.enabled => self.identity(&known, token),
             // Each connection proves it anew. It is noted before anybody is asked, too: a watch lasts.
-            (_, Some(CommonName(name))) => {
-                Ok(Identity::User { name: name.clone(), proved_at: AuthRevision(u64::MAX) })
-            }
+            (_, Some(certified)) => Ok(certified.identity()),
             _ if known.enabled => Ok(Identity::Nobody),
             _ => return,
         };

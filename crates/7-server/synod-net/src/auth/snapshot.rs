@@ -48,7 +48,14 @@ impl AuthSnapshot {
     /// `None` if the user was deleted or got a new password after authenticating.
     pub fn user(&self, who: &Identity) -> Option<&User> {
         let Identity::User { name, proved_at } = who else { return None };
-        self.users.get(&**name).filter(|user| user.since <= *proved_at)
+        let user = self.users.get(&**name).filter(|user| user.since <= *proved_at);
+        user.filter(|_| !self.auth.is_of_other_generation(name, *proved_at))
+    }
+
+    /// The generation to put into a new certificate for this name.
+    #[doc(hidden)]
+    pub fn generation(&self, name: &str) -> u32 {
+        self.auth.generation(name)
     }
 
     /// Whether the client is a current user, or need not be one.

@@ -117,7 +117,7 @@ impl ClientPort {
         let Shared { options, http, memory, slots, stop, .. } = &*self.shared;
         let shared = Shared {
             routes: routes.with_state(()),
-            default_name: default_user.map(CommonName),
+            default_name: default_user.map(CommonName::any),
             options: options.clone(),
             http: http.clone(),
             memory: memory.clone(),

@@ -17,6 +17,7 @@ mod suites;
 
 pub use dialing::client_tls;
 pub use handshake::{Accepted, Acceptor, HandshakeError};
+pub use names::GENERATION_PREFIX;
 pub use options::{AllowedNames, IdentityFiles, TlsOptions, TlsRules, TlsVersion};
 pub use port::PortTls;
 pub use self_signed::{Port, self_signed_files, self_signed_lacks};

@@ -19,12 +19,20 @@ use crate::der::{OBJECT_IDENTIFIER, SEQUENCE, SET, value};
 pub(super) fn common_name(certificate: &CertificateDer<'_>) -> Option<CommonName> {
     let certificate = upgrade_certificate(certificate);
     let certificate = EndEntityCert::try_from(&certificate).ok()?;
-    let name = common_name_in(certificate.subject())?;
-    Some(CommonName(name.into()))
+    let (subject, issuer) = (certificate.subject(), certificate.issuer());
+    let is_issued_by_cluster = attribute(subject, ORGANIZATION) == Some("Synod")
+        && attribute(issuer, COMMON_NAME).is_some_and(|name| name.starts_with("Synod client CA "));
+    let generation = match attribute(subject, ORGANIZATIONAL_UNIT) {
+        _ if !is_issued_by_cluster => None,
+        Some(unit) => Some(unit.strip_prefix(GENERATION_PREFIX)?.parse().ok()?),
+        None => Some(0),
+    };
+    Some(CommonName { name: attribute(subject, COMMON_NAME)?.into(), generation })
 }
 
-/// The last common name in the body of a subject, which is a list of sets of pairs: a kind and its text.
-fn common_name_in(subject: &[u8]) -> Option<&str> {
+/// The last attribute of a kind in the body of a subject, which is a list of sets of pairs: a kind and its
+/// text.
+fn attribute<'a>(subject: &'a [u8], wanted: &[u8]) -> Option<&'a str> {
     let (mut rest, mut found) = (subject, None);
     while !rest.is_empty() {
         let (set, behind) = value(rest, SET)?;
@@ -34,7 +42,7 @@ fn common_name_in(subject: &[u8]) -> Option<&str> {
             let (pair, behind) = value(pairs, SEQUENCE)?;
             pairs = behind;
             let (kind, text) = value(pair, OBJECT_IDENTIFIER)?;
-            if kind == COMMON_NAME {
+            if kind == wanted {
                 let (text, _) = value(text, *text.first()?)?;
                 found = std::str::from_utf8(text).ok();
             }
@@ -45,6 +53,13 @@ fn common_name_in(subject: &[u8]) -> Option<&str> {
 
 /// 2.5.4.3
 const COMMON_NAME: &[u8] = &[0x55, 0x04, 0x03];
+/// 2.5.4.10
+const ORGANIZATION: &[u8] = &[0x55, 0x04, 0x0a];
+/// 2.5.4.11
+const ORGANIZATIONAL_UNIT: &[u8] = &[0x55, 0x04, 0x0b];
+/// In a certificate of the cluster's authority, the organizational unit is this and the user's generation.
+#[doc(hidden)]
+pub const GENERATION_PREFIX: &str = "generation ";
 
 impl AllowedNames {
     /// Whether this certificate, whose authority is trusted, may come in.
@@ -52,7 +67,7 @@ impl AllowedNames {
         let is_allowed = match self {
             AllowedNames::Any => true,
             AllowedNames::CommonNames(names) => common_name(certificate)
-                .is_some_and(|CommonName(name)| names.iter().any(|allowed| **allowed == *name)),
+                .is_some_and(|own| names.iter().any(|allowed| **allowed == *own.name)),
             AllowedNames::Hosts(hosts) => {
                 let certificate = EndEntityCert::try_from(certificate)
                     .map_err(|_| CertificateError::BadEncoding)?;

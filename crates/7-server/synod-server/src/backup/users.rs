@@ -23,6 +23,7 @@ pub(super) fn export(engine: &dyn EngineRead) -> Result<records::Auth, EngineErr
             password_hash: password.unwrap_or_default().into(),
             roles: user.roles.iter().cloned().collect(),
             earlier_hashes: earlier.map(|hash| hash.0.clone()).collect(),
+            generation: auth.generation(name),
         }
     });
     let roles = auth.roles().iter().map(|(name, permissions)| AuthRole {
@@ -32,6 +33,7 @@ pub(super) fn export(engine: &dyn EngineRead) -> Result<records::Auth, EngineErr
     Ok(records::Auth {
         enabled: auth.is_enabled(),
         revision: auth.revision().0,
+        next_generation: auth.next_generation(),
         users: users.collect(),
         roles: roles.collect(),
     })
@@ -77,6 +79,10 @@ pub(super) fn import(from: &records::Auth, engine: &dyn Engine) -> Result<(), Im
             (command, refusal) => return Err(ImportError::Record(rejected(&command, refusal))),
         }
     }
+    for user in &from.users {
+        auth.set_generation(&String::from_utf8_lossy(&user.name), user.generation, &mut batch);
+    }
+    auth.raise_next_generation(from.next_generation, &mut batch);
     Ok(engine.write(batch)?)
 }
 
@@ -128,7 +134,7 @@ pub(super) fn commands(from: &records::Auth) -> Vec<AuthCommand> {
             AuthCommand::RoleGrantPermission { role: text(name), permission }
         }));
     }
-    for AuthUser { name, password_hash, roles, no_password, earlier_hashes } in &from.users {
+    for AuthUser { name, password_hash, roles, no_password, earlier_hashes, .. } in &from.users {
         let mut hashes =
             earlier_hashes.iter().cloned().chain([text(password_hash)]).map(PasswordHash);
         let password = hashes.next().filter(|_| !no_password);
@@ -164,6 +170,7 @@ mod tests {
             name: "ann".into(),
             password_hash: "hash".into(),
             earlier_hashes: Vec::new(),
+            generation: 0,
             roles: roles.iter().map(|&role| role.to_owned()).collect(),
             no_password: false,
         };
@@ -178,6 +185,17 @@ mod tests {
             saved.users[0].earlier_hashes = earlier.iter().map(|&hash| hash.to_owned()).collect();
             import(&saved, &engine).unwrap();
             assert_eq!(export(&engine).unwrap().users, saved.users);
+        }
+    }
+
+    #[test]
+    fn generations_are_restored() {
+        for generation in [0, 2] {
+            let (mut saved, engine) = (snapshot(Vec::new(), &[]), MemoryEngine::new());
+            (saved.users[0].generation, saved.next_generation) = (generation, 5);
+            import(&saved, &engine).unwrap();
+            let restored = export(&engine).unwrap();
+            assert_eq!((restored.users, restored.next_generation), (saved.users, 5));
         }
     }
 

@@ -10,11 +10,14 @@ use axum::response::Response;
 use axum::routing::{get, post};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use synod_client::NodeHandle;
 use synod_client::audit::mark_change;
 use synod_client::tls::WORKER_NAME;
-use synod_net::auth::Passwords;
+use synod_net::auth::{AuthSnapshot, Passwords};
 use synod_protocol::objects::ObjectError;
 use synod_protocol::{ApiGuard, Service, json_response};
+use synod_state::auth::AuthQuestion;
+use tokio::sync::watch;
 
 use super::JoinTokens;
 use super::authority::{Ca, MAX_LIFETIME};
@@ -25,6 +28,8 @@ struct Api {
     guard: ApiGuard,
     passwords: Arc<Passwords>,
     tokens: Option<JoinTokens>,
+    node: NodeHandle,
+    users: watch::Receiver<AuthSnapshot>,
 }
 
 #[derive(Deserialize)]
@@ -48,6 +53,8 @@ pub(crate) fn start(context: &ServerContext<'_>) -> Option<Service> {
         guard: ApiGuard::new(context),
         passwords: context.passwords.clone(),
         tokens: context.extensions().get().ok(),
+        node: context.node.clone(),
+        users: context.users.clone(),
     };
     let routes = Router::new()
         .route("/synod/v1/join-tokens", get(answer).post(answer))
@@ -99,7 +106,10 @@ impl Api {
         }
         let authority = &self.tokens()?.authority;
         let hosts = Vec::from_iter(worker.then(|| WORKER_NAME.to_owned()));
-        let issued = authority.issue(Ca::Clients, Some(&user), &hosts, lifetime(ttl_seconds)?);
+        // The user may have been deleted or created through another node just now.
+        self.node.request(synod_node::Request::AskAuth(AuthQuestion::Status)).await?;
+        let owner = (user.as_str(), self.users.borrow().generation(&user));
+        let issued = authority.issue(Ca::Clients, Some(owner), &hosts, lifetime(ttl_seconds)?);
         let issued = issued.map_err(invalid)?;
         Ok(json!({ "certificate": issued.certificate, "key": issued.key }))
     }

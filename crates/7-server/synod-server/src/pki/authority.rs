@@ -20,6 +20,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::sign::Signer;
 use synod_base::readable::hex;
 use synod_client::tls::{authorities, provider};
+use synod_net::tls::GENERATION_PREFIX;
 
 pub(crate) struct Authority {
     pub(super) key_pem: String,
@@ -71,17 +72,21 @@ impl Authority {
         own.is_some() && own == anchor(pem)
     }
 
-    /// A certificate without `user` admits a connection, but grants no rights. One with a user is never a
-    /// server certificate.
+    /// A certificate without `user` admits a connection, but grants no rights. One with a user's name and
+    /// generation is never a server certificate.
     pub(super) fn issue(
         &self,
         ca: Ca,
-        user: Option<&str>,
+        user: Option<(&str, u32)>,
         hosts: &[String],
         lifetime: Duration,
     ) -> Result<Issued, rcgen::Error> {
         let mut own = CertificateParams::new(hosts.to_vec())?;
-        own.distinguished_name = subject(user);
+        own.distinguished_name = subject(user.map(|(name, _)| name));
+        if let Some((_, generation @ 1..)) = user {
+            let unit = format!("{GENERATION_PREFIX}{generation}");
+            own.distinguished_name.push(DnType::OrganizationalUnitName, unit);
+        }
         own.is_ca = IsCa::ExplicitNoCa;
         own.use_authority_key_identifier_extension = true;
         own.key_usages = vec![KeyUsagePurpose::DigitalSignature];
@@ -182,6 +187,7 @@ mod tests {
             (&own, Some(WORKER_NAME), &names[..0], [false, false]),
             (&other, Some("worker"), &names[..], [false, false]),
         ] {
+            let user = user.map(|name| (name, 0));
             let issued = authority.issue(Ca::Clients, user, hosts, MAX_LIFETIME).unwrap();
             let key = certified_key(issued.certificate.as_bytes(), issued.key.as_bytes()).unwrap();
             let passes = names.each_ref().map(|name| {

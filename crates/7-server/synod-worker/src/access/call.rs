@@ -19,8 +19,16 @@ pub(super) struct Call {
 #[derive(Clone)]
 pub(crate) enum Visitor {
     Anonymous,
-    Password { name: String, password: String },
+    Password {
+        name: String,
+        password: String,
+    },
     Certificate(String),
+    /// A certificate of the cluster's authority, for one generation of its user.
+    IssuedCertificate {
+        name: String,
+        generation: u32,
+    },
 }
 
 /// One for each job; `None` without its permissions.
@@ -79,7 +87,12 @@ impl IntoResponse for AccessError {
 }
 
 wire!(struct Call { jobs, visitor });
-wire!(enum Visitor { 0 => Anonymous, 1 => Password { name, password }, 2 => Certificate(name) });
+wire!(enum Visitor {
+    0 => Anonymous,
+    1 => Password { name, password },
+    2 => Certificate(name),
+    3 => IssuedCertificate { name, generation },
+});
 wire!(enum AccessError {
     0 => Unauthenticated, 1 => Denied, 2 => Unavailable(why), 3 => Misconfigured(why)
 });

@@ -1,5 +1,6 @@
 //! [`TokenIssuer`]: a node checks users against the permissions of jobs.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::Router;
@@ -8,11 +9,12 @@ use axum::http::request::Parts;
 use axum::response::Response;
 use axum::routing::post;
 use synod_api::etcd::Rejection;
+use synod_api::etcd::common_name::CommonName;
 use synod_api::etcd::service::is_grpc;
 use synod_base::Wire;
 use synod_client::{ClientError, Consistency, Embedded, Kv, NodeHandle, RequestError};
 use synod_jobs::JobSpec;
-use synod_jobs::cluster::names::{JobKey, PREFIX};
+use synod_jobs::cluster::names::{JobKey, PREFIX, WORKERS};
 use synod_jobs::cluster::records::decode;
 use synod_jobs::cluster::{JobId, JobRecord};
 use synod_net::auth::Passwords;
@@ -20,7 +22,7 @@ use synod_net::auth::logins::{Logins, basic};
 use synod_net::auth::pages::authorize;
 use synod_net::grpc_frames::{read_message, respond_with};
 use synod_net::response::not_found;
-use synod_state::auth::{Access, AuthRevision, Identity, Permission};
+use synod_state::auth::{Access, Identity, Permission};
 use synod_state::kv::{KeyRange, RangeRequest};
 use tonic::Status;
 
@@ -49,15 +51,16 @@ impl TokenIssuer {
         Ok(self.passwords.secret_for(&format!("job {job}")).await?)
     }
 
-    /// The sender of a request, if it may read the records of jobs.
+    /// The sender of a request, if it may read the records of workers, as every user of jobs may.
     pub(super) async fn identify(&self, request: &Parts) -> Result<NodeHandle, RequestError> {
-        self.admit(self.logins.who(&request.extensions, basic(&request.headers)).await?).await
+        let who = self.logins.who(&request.extensions, basic(&request.headers)).await?;
+        self.admit(who, WORKERS).await
     }
 
-    async fn admit(&self, who: Identity) -> Result<NodeHandle, RequestError> {
+    async fn admit(&self, who: Identity, prefix: &'static str) -> Result<NodeHandle, RequestError> {
         let user = self.node.on_behalf_of(who);
         if self.passwords.is_auth_enabled() {
-            authorize(&user, Permission { access: Access::Read, range: KeyRange::prefix(PREFIX) })
+            authorize(&user, Permission { access: Access::Read, range: KeyRange::prefix(prefix) })
                 .await?;
         }
         Ok(user)
@@ -81,11 +84,9 @@ impl TokenIssuer {
     async fn are_permitted(&self, users: &[NodeHandle], job: &JobId) -> Result<bool, AccessError> {
         let Some(record) = self.record(job).await? else { return Ok(false) };
         let mut needed = needed_for(&record.spec);
-        if job.split_team().0.is_some() {
-            // All teams read the records, so only write access identifies the owner.
-            let range = KeyRange::prefix(job.prefix());
-            needed.push(Permission { access: Access::Write, range });
-        }
+        // Others may read a team's records, so only write access identifies the owner.
+        let access = if job.split_team().0.is_some() { Access::ReadWrite } else { Access::Read };
+        needed.push(Permission { access, range: KeyRange::prefix(job.prefix()) });
         for user in users {
             if !has_all(user, needed.clone()).await? {
                 return Ok(false);
@@ -115,11 +116,13 @@ impl TokenIssuer {
             let who = match visitor {
                 Visitor::Anonymous => Identity::Nobody,
                 Visitor::Password { name, password } => self.logins.log_in(name, password).await?,
-                Visitor::Certificate(name) => {
-                    Identity::User { name: name.into(), proved_at: AuthRevision(u64::MAX) }
+                Visitor::Certificate(name) => CommonName::any(name.into()).identity(),
+                Visitor::IssuedCertificate { name, generation } => {
+                    CommonName { name: name.into(), generation: Some(generation) }.identity()
                 }
             };
-            users.push(self.admit(who).await?);
+            // A call without jobs asks whether the visitor may see a page with all of them.
+            users.push(self.admit(who, if call.jobs.is_empty() { PREFIX } else { WORKERS }).await?);
         }
         let jobs: Option<Vec<JobId>> = call.jobs.iter().map(|job| job.parse().ok()).collect();
         self.tokens(&users, &jobs.ok_or(AccessError::Denied)?).await
@@ -129,6 +132,23 @@ impl TokenIssuer {
 /// Whether the user behind `user` may access all inputs and outputs of a job.
 pub async fn has_job_permissions(user: &NodeHandle, spec: &JobSpec) -> Result<bool, RequestError> {
     has_all(user, needed_for(spec)).await
+}
+
+/// Those of the jobs whose records the user behind `user` may read.
+pub(super) async fn readable_jobs(
+    user: &NodeHandle,
+    jobs: Vec<JobId>,
+) -> Result<BTreeSet<JobId>, RequestError> {
+    let read =
+        |prefix: String| vec![Permission { access: Access::Read, range: KeyRange::prefix(prefix) }];
+    let reads_all = has_all(user, read(PREFIX.into())).await?;
+    let mut readable = BTreeSet::new();
+    for job in jobs {
+        if reads_all || has_all(user, read(job.prefix())).await? {
+            readable.insert(job);
+        }
+    }
+    Ok(readable)
 }
 
 async fn has_all(user: &NodeHandle, needed: Vec<Permission>) -> Result<bool, RequestError> {

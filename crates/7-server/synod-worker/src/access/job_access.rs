@@ -13,7 +13,7 @@ use synod_net::auth::logins::basic;
 use tokio::runtime::Handle;
 
 use super::call::{AccessError, Visitor};
-use super::issuer::TokenIssuer;
+use super::issuer::{TokenIssuer, readable_jobs};
 use super::remote::RemoteAccess;
 use super::token::{JOB_TOKEN_HEADER, Protection, token_for_worker};
 
@@ -96,31 +96,55 @@ impl JobAccess {
         if is_accepted {
             return Ok(());
         }
-        let permitted = self.viewer(request).await?.permitted(vec![job.clone()]).await?;
+        let permitted = self.sender(request).await?.permitted(vec![job.clone()]).await?;
         if permitted.contains(job) { Ok(()) } else { Err(AccessError::Denied) }
     }
 
+    /// The sender of a request for a status page. A dedicated worker cannot ask which records a user may
+    /// read, so its pages are for those who may read all.
     pub async fn viewer(&self, request: &Parts) -> Result<Viewer, AccessError> {
+        let viewer = self.sender(request).await?;
+        if let Viewer::Visitor(remote, visitor) = &viewer {
+            remote.permits(visitor, &[]).await?;
+        }
+        Ok(viewer)
+    }
+
+    async fn sender(&self, request: &Parts) -> Result<Viewer, AccessError> {
         match self {
             JobAccess::Open => Ok(Viewer::Unrestricted),
             JobAccess::Node(issuer, _) => {
                 Ok(Viewer::User(Box::new(issuer.clone()), issuer.identify(request).await?))
             }
             JobAccess::Dedicated(remote, _) => {
-                let visitor =
-                    match (basic(&request.headers), request.extensions.get::<CommonName>()) {
-                        (Some((name, password)), _) => Visitor::Password { name, password },
-                        (None, Some(CommonName(name))) => Visitor::Certificate(name.to_string()),
-                        (None, None) => Visitor::Anonymous,
-                    };
-                remote.permits(&visitor, &[]).await?;
-                Ok(Viewer::Visitor(remote.clone(), visitor))
+                Ok(Viewer::Visitor(remote.clone(), visitor(request)))
             }
         }
     }
 }
 
+fn visitor(request: &Parts) -> Visitor {
+    match (basic(&request.headers), request.extensions.get::<CommonName>()) {
+        (Some((name, password)), _) => Visitor::Password { name, password },
+        (None, Some(CommonName { name, generation: None })) => {
+            Visitor::Certificate(name.to_string())
+        }
+        (None, Some(CommonName { name, generation: Some(generation) })) => {
+            Visitor::IssuedCertificate { name: name.to_string(), generation: *generation }
+        }
+        (None, None) => Visitor::Anonymous,
+    }
+}
+
 impl Viewer {
+    /// Those of the jobs whose records it may read.
+    pub async fn readable(&self, jobs: Vec<JobId>) -> Result<BTreeSet<JobId>, AccessError> {
+        match self {
+            Viewer::User(_, user) => Ok(readable_jobs(user, jobs).await?),
+            Viewer::Unrestricted | Viewer::Visitor(..) => Ok(jobs.into_iter().collect()),
+        }
+    }
+
     /// Those of the jobs whose permissions it has.
     pub async fn permitted(&self, jobs: Vec<JobId>) -> Result<BTreeSet<JobId>, AccessError> {
         let permits = match self {

@@ -85,7 +85,8 @@ impl RemoteAccess {
         Ok(protection)
     }
 
-    /// For each job, whether the visitor has its permissions. Fails if it may not read the records.
+    /// For each job, whether the visitor has its permissions. Without jobs, it fails unless the visitor may
+    /// read all records.
     pub(super) async fn permits(
         &self,
         visitor: &Visitor,

@@ -174,9 +174,21 @@ impl<K: Kv> StatusView<K> {
             // The request has timed out.
             return;
         }
+        let jobs = match &wanted {
+            Wanted::ListPage | Wanted::ListJson => view.jobs.keys().cloned().collect(),
+            Wanted::JobPage(id) | Wanted::JobJson(id) => vec![id.clone()],
+        };
+        let readable = match tokio::time::timeout(REPORT_TIMEOUT, viewer.readable(jobs)).await {
+            Ok(Ok(readable)) => readable,
+            // Without an answer, the client is told to try again.
+            failed => return tracing::debug!("jobs: cannot check a viewer's rights: {failed:?}"),
+        };
         let body = match &wanted {
-            Wanted::ListPage => Some(html::list(&self.list(view, &viewer).await, &self.menu)),
-            Wanted::ListJson => Some(json(&self.list(view, &viewer).await)),
+            Wanted::JobPage(_) | Wanted::JobJson(_) if readable.is_empty() => None,
+            Wanted::ListPage => {
+                Some(html::list(&self.list(view, &readable, &viewer).await, &self.menu))
+            }
+            Wanted::ListJson => Some(json(&self.list(view, &readable, &viewer).await)),
             Wanted::JobPage(id) => {
                 self.one(view, id, &viewer).await.map(|one| html::job(&one, &self.menu))
             }
@@ -186,10 +198,10 @@ impl<K: Kv> StatusView<K> {
         drop(answer.send(body));
     }
 
-    async fn list(&self, view: &View, viewer: &Viewer) -> List<'_> {
-        let newest = view.jobs.iter().rev().take(MAX_JOBS);
+    async fn list(&self, view: &View, readable: &BTreeSet<JobId>, viewer: &Viewer) -> List<'_> {
+        let newest = readable.iter().rev().take(MAX_JOBS);
         let mut jobs: Vec<JobRow> =
-            newest.filter_map(|(id, job)| JobRow::of(id, job, self.estimate(id))).collect();
+            newest.filter_map(|id| JobRow::of(id, &view.jobs[id], self.estimate(id))).collect();
         let failed =
             jobs.iter().filter(|job| job.message.is_some()).map(|job| job.id.clone()).collect();
         let permitted = permitted(viewer, failed).await;
@@ -198,7 +210,7 @@ impl<K: Kv> StatusView<K> {
             node: &self.node,
             now_ms: self.kv.cluster_clock().now_ms(),
             jobs,
-            jobs_left_out: view.jobs.len().saturating_sub(MAX_JOBS),
+            jobs_left_out: readable.len().saturating_sub(MAX_JOBS),
             workers: workers(view),
             slots: total_slots(view.workers.values().map(|worker| &worker.record)),
         }

@@ -7,7 +7,7 @@ use serde::Serialize;
 use synod::kv::KeyRange;
 use synod::server::protocol::sql;
 use synod_jobs::cluster::JobId;
-use synod_jobs::cluster::names::{FILES, PREFIX};
+use synod_jobs::cluster::names::{FILES, PREFIX, WORKERS};
 use synod_topics::{group_permission_key, topic_permission_key};
 
 use crate::cli::output::plain;
@@ -109,9 +109,10 @@ impl Resource {
         vec![keys("", "synod/"), keys("synod0", "")]
     }
 
-    /// What a role must also read in order to use this right.
+    /// What a role must also read in order to use this right. It excludes other teams' jobs, whose options
+    /// and environments can hold secrets.
     pub fn also_read(&self) -> Option<KeyRange> {
-        (self.kind == Kind::Jobs).then(|| KeyRange::prefix(PREFIX))
+        (self.kind == Kind::Jobs).then(|| KeyRange::prefix(WORKERS))
     }
 
     pub fn range(&self) -> Result<KeyRange, &'static str> {

@@ -8,11 +8,15 @@ use std::io::{self, BufWriter, Write};
 
 use clap::{Args, Subcommand};
 use serde_json::json;
-use synod::client::Remote;
+use synod::client::{ClientError, Remote};
 use synod::jobs::JobError;
 use synod::jobs::cluster::status::JobRow;
 use synod::jobs::cluster::{JobId, TaskId};
+use synod::kv::KeyRange;
 use synod::server::{Cancelling, SubmitError, cancel_job, read_jobs, retry_job};
+use synod_jobs::cluster::View;
+use synod_jobs::cluster::names::PREFIX;
+use synod_worker::{TEAM_VARIABLE, read_jobs_within};
 
 use super::connect::{Cluster, block_on};
 use super::failure::Failure;
@@ -146,7 +150,7 @@ impl Jobs {
 }
 
 async fn list(out: &mut impl Write, kv: &Remote, as_json: bool) -> Outcome {
-    let view = read_jobs(kv).await?;
+    let view = readable_jobs(kv).await?;
     let rows = view.jobs.iter().filter_map(|(id, job)| JobRow::of(id, job, None));
     if as_json {
         for row in rows {
@@ -159,6 +163,17 @@ async fn list(out: &mut impl Write, kv: &Remote, as_json: bool) -> Outcome {
     let table: Vec<Vec<String>> =
         std::iter::once(HEADING.map(str::to_owned).to_vec()).chain(rows).collect();
     Ok(output::print_table(out, &table)?)
+}
+
+/// All jobs, or those of the caller's team if it may not read the others.
+async fn readable_jobs(kv: &Remote) -> Result<View, ClientError> {
+    let team = std::env::var(TEAM_VARIABLE).ok().and_then(|team| JobId::team_prefix(&team).ok());
+    match (read_jobs(kv).await, team) {
+        (Err(ClientError::Status { code, .. }), Some(team)) if code == "PermissionDenied" => {
+            read_jobs_within(kv, &[KeyRange::prefix(format!("{PREFIX}job/{team}"))]).await
+        }
+        (all, _) => all,
+    }
 }
 
 const HEADING: [&str; 9] =

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use synod_testkit::cluster::Cluster;
 use synod_testkit::synod;
 
-use super::teams::Teams;
+use super::teams::{SECRET, Teams, has_secret};
 
 fn count_words(input: &Path, output: &Path) -> String {
     format!("run wordcount {} --output {}", input.display(), output.display())
@@ -175,6 +175,33 @@ fn only_a_user_with_a_jobs_permissions_changes_its_records() {
         teams.assert_refused("joe", &line, "permission denied");
     }
     teams.run("ann", "delete synod/jobs/job/ --prefix").unwrap();
+}
+
+#[test]
+fn a_team_reads_only_its_own_jobs() {
+    let teams = Teams::start(&[]);
+    fs::write(teams.cluster.folder().join("in"), "a\n").unwrap();
+    let secrets = format!("-D password={SECRET} -cmdenv KEY={SECRET} -mapper cat -reducer NONE");
+    teams.run("ann", &format!("streaming {secrets} -input in -output ann-out")).unwrap();
+    teams.run("joe", "run wordcount in --output joe-out").unwrap();
+    let list = teams.run("ann", "jobs list").unwrap();
+    let id = list.split_whitespace().find(|word| word.starts_with("ann--")).unwrap();
+    for line in [format!("jobs describe {id} --json"), format!("get synod/jobs/job/{id}/record")] {
+        assert!(has_secret(&teams.run("ann", &line).unwrap()), "{line}");
+        teams.assert_refused("joe", &line, "permission denied");
+    }
+    teams.assert_refused("joe", "get synod/jobs/ --prefix", "permission denied");
+    for page in [format!("/jobs/{id}"), format!("/jobs/api/v1/jobs/{id}")] {
+        teams.web("ann").wait_for(&page, id);
+        teams.web("joe").get(&page).is(404);
+    }
+    for (user, sees) in [("ann", [true, false]), ("joe", [false, true]), ("root", [true, true])] {
+        let pages = ["/jobs", "/jobs/api/v1/jobs", "/console/jobs"];
+        let pages = pages.map(|page| teams.web(user).get(page).is(200).html);
+        for list in pages.into_iter().chain([teams.run(user, "jobs list --json").unwrap()]) {
+            assert_eq!(["ann--", "joe--"].map(|team| list.contains(team)), sees, "{user}: {list}");
+        }
+    }
 }
 
 #[test]

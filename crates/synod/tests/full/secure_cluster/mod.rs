@@ -1,5 +1,6 @@
 //! `--secure`: the set-up, join tokens, renewals, and client certificates for single ports.
 
+mod certificates;
 mod damage;
 mod no_leader;
 pub mod nodes;

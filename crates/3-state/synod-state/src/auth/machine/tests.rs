@@ -286,3 +286,35 @@ fn a_rotation_ends_only_the_logins_with_the_old_password() {
     fixture.change(AuthCommand::UserChangePassword { name: "ann".into(), password }).unwrap();
     assert_eq!(stored(&fixture).rotation, None);
 }
+
+#[test]
+fn a_certificate_outlasts_passwords_and_other_users_but_not_its_own() {
+    let mut fixture = Fixture::new();
+    let issue = |fixture: &Fixture| Some(fixture.auth.generation("ann"));
+    let logs_in = |fixture: &Fixture, generation| {
+        let proved_at = AuthRevision::of_certificate(generation);
+        let stored = Auth::open(&*fixture.engine).unwrap();
+        stored.check_known(&Identity::User { name: "ann".into(), proved_at }).is_ok()
+    };
+    let delete = |name: &str| AuthCommand::UserDeleteWithCertificates { name: name.into() };
+    let add = |name: &str| AuthCommand::UserAdd { name: name.into(), password: None };
+    let (mut current, mut ended) = (issue(&fixture), Vec::new());
+    for _ in 0..3 {
+        let password = PasswordHash("new".into());
+        fixture.change(AuthCommand::UserChangePassword { name: "ann".into(), password }).unwrap();
+        fixture.change(delete("bob")).unwrap();
+        fixture.change(add("bob")).unwrap();
+        let mut batch = WriteBatch::default();
+        fixture.auth.replace(&[add("ann")], &mut batch).unwrap();
+        fixture.engine.write(batch).unwrap();
+        assert!(logs_in(&fixture, current));
+
+        fixture.change(delete("ann")).unwrap();
+        ended.push(current);
+        // A certificate may be issued just before its user is created.
+        current = issue(&fixture);
+        fixture.change(add("ann")).unwrap();
+        assert!(logs_in(&fixture, current) && logs_in(&fixture, None));
+        assert!(ended.iter().all(|old| !logs_in(&fixture, *old)));
+    }
+}

@@ -48,7 +48,7 @@ fn a_certificate_counts_where_there_is_no_token() {
     let (_knows, knows) = watch::channel(known(b"secret"));
     let authenticator = Authenticator::new(knows, Duration::from_secs(300), None);
     let mut request = Request::new(());
-    request.extensions_mut().insert(CommonName("ann".into()));
+    request.extensions_mut().insert(CommonName::any("ann".into()));
     authenticator.admit(&mut request).unwrap();
     let proved_at = AuthRevision(u64::MAX);
     let ann = Identity::User { name: "ann".into(), proved_at };
