@@ -53,4 +53,5 @@ fn escaped(name: &str) -> String {
 }
 
 pub(crate) const CHECKER: &[u8] = b"synod/checker";
-const SERVICES: &str = "synod/services/";
+/// The prefix of the keys of all services.
+pub const SERVICES: &str = "synod/services/";

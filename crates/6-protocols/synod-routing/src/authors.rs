@@ -1,16 +1,25 @@
-//! Which route files a user may store. A route can send a secret to any address, so whoever adds or changes
-//! it must be able to read its secrets. The routes of others may stay as they are.
+//! Which route files a user may store, and which other records act as routes. A route can send a secret to
+//! any address, so whoever adds or changes it must be able to read its secrets. The routes of others may stay
+//! as they are.
 
+use synod_registry::InstanceRecord;
 use toml::{Table, Value};
 
 use crate::keys;
-use crate::route::Route;
+use crate::route::{OPT_IN_TAG, Route};
 use crate::store::{MAX_FILE_BYTES, decode_value, texts_agree};
 
 /// Whether gateways use the value of this key as their routes, now or after a rollback.
 #[must_use]
 pub fn holds_routes(key: &[u8]) -> bool {
     key == keys::ROUTES.as_bytes() || key.starts_with(keys::VERSIONS.as_bytes())
+}
+
+/// The host and port that the record of an instance publishes without a route, if it has the tag for that.
+#[must_use]
+pub fn published_address(record: &[u8]) -> Option<(String, u16)> {
+    let instance = serde_json::from_slice::<InstanceRecord>(record).ok()?.instance;
+    instance.tags.iter().any(|tag| tag == OPT_IN_TAG).then_some((instance.host, instance.port))
 }
 
 /// Whether a user who `may_read` some secrets, by name, may store the record `new` beside `current`. One

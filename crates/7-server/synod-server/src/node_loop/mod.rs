@@ -365,8 +365,10 @@ impl NodeLoop {
         let kind = RequestKind::of(&request);
         if let Request::Write(command) = &mut request {
             let (auth, kv) = (self.node.auth(), self.node.kv());
-            let checked = route_authors::check(auth, kv, &who, command)
-                .and_then(|()| check_job_records(auth, kv, &who, command));
+            let checked = route_authors::check(auth, kv, &who, command).and_then(|mut all| {
+                all.extend(check_job_records(auth, kv, &who, command)?);
+                Ok(all)
+            });
             match checked {
                 Ok(conditions) => reply = conditional_write::require(conditions, command, reply),
                 // The client may have gone.

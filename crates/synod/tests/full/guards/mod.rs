@@ -3,5 +3,6 @@
 mod jobs;
 mod own_state;
 mod ports;
+mod publishing;
 mod routes;
 mod teams;
