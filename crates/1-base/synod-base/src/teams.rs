@@ -2,6 +2,16 @@
 //!
 //! A team's name has no hyphen, so no team's prefix starts with another's.
 
+mod kinds;
+
+pub use kinds::{KINDS, Kind, Storage, owner_of_key};
+
+/// Followed by a team's name: its record in the catalog. Older versions skip these keys.
+pub const RECORD_PREFIX: &str = "synod/tables/.team/";
+
+/// Followed by a team's prefix: the key that tells the workers of jobs about the team.
+pub const JOB_SHARE_PREFIX: &str = "synod/jobs/team/";
+
 /// Ends a team's name in the names of its objects.
 pub const SEPARATOR: &str = "--";
 

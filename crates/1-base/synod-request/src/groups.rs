@@ -72,6 +72,10 @@ pub enum Call {
     /// Answers with the encoded `Option<CatalogChanges>` after this revision of the ledger: none if they are
     /// many or compacted. It is never sent to another node.
     CatalogChanges(Revision),
+    /// Answers with an encoded `Vec<u64>`: the size of each team's keys. It is never sent to another node.
+    TeamKeyBytes(Vec<String>),
+    /// Replaces the limits on the sizes of teams' keys. It is never sent to another node.
+    LimitTeamKeys(Vec<(String, u64)>),
     /// Reports the cluster's members.
     ClusterView,
     /// Reports the replicas on the node that do not run Raft.
@@ -337,7 +341,7 @@ wire!(enum Call {
     4 => ClusterView, 5 => Create { kind, protocol, groups }, 6 => Protocols,
     7 => Backup { backup, call }, 8 => PreferredLeaders, 80 => KeyChanges(read),
     45 => Quarantines, 46 => Repair { group, call }, 71 => ReportOn(groups), 81 => SlowMembers,
-    82 => CatalogChanges(since),
+    82 => CatalogChanges(since), 83 => TeamKeyBytes(teams), 84 => LimitTeamKeys(limits),
     70 => Progress, 9 => Room, 100 => Logs(call),
 });
 wire!(struct CatalogWrite { key, revision, value });

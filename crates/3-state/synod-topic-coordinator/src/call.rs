@@ -82,6 +82,12 @@ pub enum Call {
         id: String,
         txn: u64,
     },
+    /// Deletes these groups even if they have members, and these transactional IDs. An open transaction is
+    /// aborted instead, and a later call finds it complete. Since format 6.
+    Forget {
+        groups: Vec<String>,
+        txns: Vec<String>,
+    },
 }
 
 /// A request about one group.
@@ -231,7 +237,7 @@ wire!(struct Offset { offset, leader_epoch, metadata, committed_ms });
 wire!(enum Call {
     0 => Group { id, call }, 1 => ListGroups, 2 => FetchOffsets { group, only }, 3 => NewProducer,
     4 => Txn { id, producer, call }, 5 => ListTxns(id), 6 => UnfinishedTxns,
-    7 => CompleteTxn { id, txn },
+    7 => CompleteTxn { id, txn }, 8 => Forget { groups, txns },
 });
 wire!(enum GroupCall {
     0 => Join { request, client, needs_member_id }, 1 => Sync(request), 2 => Heartbeat(request),

@@ -158,8 +158,26 @@ impl Coordinator {
                 self.complete_txn(&id, txn);
                 reply(true)
             }
+            Call::Forget { groups, txns } => {
+                self.forget(groups, txns);
+                reply(true)
+            }
         };
         self.replies.push((call_id, encode(result)));
+    }
+
+    fn forget(&mut self, groups: Vec<String>, txns: Vec<String>) {
+        for id in groups {
+            self.delete_group(&id);
+            self.drop_pending_offsets(&id, &|_, _| true);
+        }
+        for id in txns {
+            if let Some(txn) = self.transactions.get_mut(&id).filter(|txn| txn.is_open()) {
+                txn.abort(&mut self.context);
+            } else if self.transactions.remove(&id).is_some() {
+                self.context.changed.insert(Key::Txn(id));
+            }
+        }
     }
 
     fn on_group_call(&mut self, id: &str, call: GroupCall) -> Result<Progress, ErrorCode> {

@@ -175,11 +175,18 @@ impl Transaction {
         // Another leader's clock may have been ahead.
         self.started_ms = self.started_ms.min(context.wall_clock_ms);
         let has_timed_out = context.wall_clock_ms - self.started_ms > self.timeout_ms as u64;
-        if self.state == TxnState::Ongoing && has_timed_out {
+        if has_timed_out {
+            self.abort(context);
+        }
+        self.markers()
+    }
+
+    /// It does nothing to a transaction that is decided.
+    pub(crate) fn abort(&mut self, context: &mut Context) {
+        if self.state == TxnState::Ongoing {
             self.previous = Some(self.producer);
             self.decide_and_fence(false, context);
         }
-        self.markers()
     }
 
     fn markers(&self) -> Option<Markers> {

@@ -217,7 +217,7 @@ fn frequent_kind(command: &Command) -> Option<usize> {
     [STATUS_PREFIXES, SQL_PREFIXES, ACME].iter().position(|all| has_prefix(first, all))
 }
 
-fn puts_of(command: &Command) -> Vec<&PutRequest> {
+pub(crate) fn puts_of(command: &Command) -> Vec<&PutRequest> {
     match command {
         Command::Put(put) => vec![put],
         Command::Txn(txn) => puts_in(txn),

@@ -187,13 +187,18 @@ impl Node {
     }
 
     /// Tracks the stream's identity, and authorizes the creation of a watch.
-    pub(crate) fn authorize_watch(&mut self, request: &WatchRequest) -> Result<(), AuthRefusal> {
+    pub(crate) fn authorize_watch(
+        &mut self,
+        request: &mut WatchRequest,
+    ) -> Result<(), AuthRefusal> {
         match request {
             WatchRequest::Identify { stream, who } => {
                 self.identities.streams.insert(*stream, who.clone());
             }
             WatchRequest::Close { stream } => drop(self.identities.streams.remove(stream)),
             WatchRequest::Create { stream, spec } => {
+                let who = self.identities.streams.get(stream).unwrap_or(&Identity::Nobody);
+                self.raise_revision(who, &spec.range, &mut spec.start_revision);
                 return self.authorize_watch_range(*stream, &spec.range);
             }
             _ => {}

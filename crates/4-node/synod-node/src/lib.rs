@@ -36,6 +36,7 @@ mod retention;
 mod rules;
 mod slowness;
 mod snapshot;
+mod teams;
 #[cfg(test)]
 mod tests;
 mod transfer;

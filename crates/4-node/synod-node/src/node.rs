@@ -144,6 +144,8 @@ pub(crate) struct IoState {
     /// As of the last turn with partitions.
     pub was_over_quota: bool,
     pub control_writes: ControlWrites,
+    /// In bytes, for each team with a quota.
+    pub team_key_limits: BTreeMap<String, u64>,
     pub lag: Lag,
     pub full_disk_transfer: FullDiskTransfer,
 
@@ -271,6 +273,7 @@ impl Node {
             quota_alarm: false,
             was_over_quota: false,
             control_writes: ControlWrites::default(),
+            team_key_limits: BTreeMap::new(),
             lag: Lag::default(),
             full_disk_transfer: FullDiskTransfer::default(),
             send: Vec::new(),
@@ -412,10 +415,10 @@ impl Node {
     }
 
     /// Handles a request of a watch stream.
-    pub fn on_watch(&mut self, now: Instant, request: WatchRequest) {
+    pub fn on_watch(&mut self, now: Instant, mut request: WatchRequest) {
         self.wake_coordination();
         let header = self.header();
-        let allowed = self.authorize_watch(&request);
+        let allowed = self.authorize_watch(&mut request);
         let out = &mut self.io.deliveries;
         match allowed {
             Ok(()) => self.state.hub.on_request(now, header, request, out),

@@ -99,9 +99,12 @@ impl Node {
         &mut self,
         deadline: Instant,
         token: RequestToken,
-        request: Request,
+        mut request: Request,
     ) -> Result<(), RequestError> {
         self.authorize_request(token, &request)?;
+        if self.state.auth.is_enabled() {
+            self.hide_earlier_owners(self.identities.of(token), &mut request);
+        }
         self.count_request(&request);
         match request {
             Request::Write(_)
@@ -193,7 +196,9 @@ impl Node {
         }
         let (auth, kv) = (&self.state.auth, &self.state.kv);
         reserved::check_root_only(auth, kv, self.identities.of(token), &command)?;
-        self.check_room(*self.identities.of(token) == Identity::Node, &command)?;
+        let writer_is_node = *self.identities.of(token) == Identity::Node;
+        self.check_team_quotas(writer_is_node, &command)?;
+        self.check_room(writer_is_node, &command)?;
         if let Command::LeaseGrant { id, .. } = &mut command
             && *id == CONTROL_LEASE
         {

@@ -20,32 +20,93 @@ use crate::transaction::{Transaction, TransactionResult};
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Ask {
-    Txn { table: String, txn: Txn },
+    Txn {
+        table: String,
+        txn: Txn,
+    },
     Commit(Transaction),
-    Scan { table: String, span: Span, limit: u32 },
-    ScanReverse { table: String, span: Span, limit: u32 },
-    ScanWithDeadlines { table: String, span: Span, limit: u32 },
-    Snapshot { table: String, call: SnapshotCall },
-    Create { table: String, settings: Settings },
-    Remove { table: String },
-    Describe { table: String },
-    Split { table: String, at: Key },
-    Merge { table: String, at: Key },
-    ChangeSite { node: String, change: SiteChange },
+    Scan {
+        table: String,
+        span: Span,
+        limit: u32,
+    },
+    ScanReverse {
+        table: String,
+        span: Span,
+        limit: u32,
+    },
+    ScanWithDeadlines {
+        table: String,
+        span: Span,
+        limit: u32,
+    },
+    Snapshot {
+        table: String,
+        call: SnapshotCall,
+    },
+    Create {
+        table: String,
+        settings: Settings,
+    },
+    Remove {
+        table: String,
+    },
+    Describe {
+        table: String,
+    },
+    Split {
+        table: String,
+        at: Key,
+    },
+    Merge {
+        table: String,
+        at: Key,
+    },
+    ChangeSite {
+        node: String,
+        change: SiteChange,
+    },
     Overview,
-    CreateWith { table: String, settings: Settings, consensus: ConsensusProtocol },
-    Alter { table: String, change: TableChange },
-    Queue { queue: String, call: QueueCall },
+    CreateWith {
+        table: String,
+        settings: Settings,
+        consensus: ConsensusProtocol,
+    },
+    Alter {
+        table: String,
+        change: TableChange,
+    },
+    Queue {
+        queue: String,
+        call: QueueCall,
+    },
     Consensus,
     SetConsensus(ConsensusProtocol),
     Quarantined,
-    GiveUp { table: String, partition: u32, dry_run: bool },
+    GiveUp {
+        table: String,
+        partition: u32,
+        dry_run: bool,
+    },
     Deleted,
-    Undelete { table: String, id: Option<GroupId>, replace: bool },
-    Purge { table: String, id: GroupId },
+    Undelete {
+        table: String,
+        id: Option<GroupId>,
+        replace: bool,
+    },
+    Purge {
+        table: String,
+        id: GroupId,
+    },
     FinishUpgrade,
     Format,
-    Draft { table: String, call: DraftCall },
+    Draft {
+        table: String,
+        call: DraftCall,
+    },
+    /// `Overview` with only the tables that the user may read.
+    #[doc(hidden)]
+    VisibleOverview,
 }
 
 /// The response to an [`Ask`].
@@ -100,7 +161,7 @@ impl Ask {
             }
             Ask::Snapshot { call, .. } => !matches!(call, SnapshotCall::Take { .. }),
             Ask::ScanReverse { .. } | Ask::Quarantined | Ask::Deleted | Ask::Format => true,
-            Ask::ScanWithDeadlines { .. } => true,
+            Ask::ScanWithDeadlines { .. } | Ask::VisibleOverview => true,
             Ask::Draft { call, .. } => !matches!(call, DraftCall::Publish { .. }),
             Ask::GiveUp { dry_run, .. } => *dry_run,
             _ => false,
@@ -118,7 +179,7 @@ wire!(enum Ask {
     11 => Consensus, 12 => SetConsensus(protocol), 20 => Commit(txn),
     45 => Quarantined, 46 => GiveUp { table, partition, dry_run },
     13 => Deleted, 14 => Undelete { table, id, replace }, 15 => Purge { table, id },
-    16 => FinishUpgrade, 80 => Format, 81 => Draft { table, call },
+    16 => FinishUpgrade, 80 => Format, 81 => Draft { table, call }, 82 => VisibleOverview,
 });
 wire!(enum Reply {
     0 => Done, 1 => Txn(result), 2 => Page(page), 3 => Table(table), 4 => Overview(overview),

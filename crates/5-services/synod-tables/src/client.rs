@@ -355,6 +355,24 @@ pub trait Tables: Clone + Send + Sync + 'static {
             }
         }
     }
+
+    /// Like `overview`, but a user who may not see all tables gets those that they may read.
+    #[doc(hidden)]
+    fn visible_overview(&self) -> impl Future<Output = Result<Overview>> + Send {
+        async {
+            let refusal = match self.overview().await {
+                Err(refusal @ TableError::Forbidden(_)) => refusal,
+                result => return result,
+            };
+            match self.ask(Ask::VisibleOverview).await {
+                Ok(Reply::Overview(overview)) => Ok(overview),
+                Ok(_) => Err(TableError::unexpected()),
+                // A node before 0.5.0 does not know the request.
+                Err(TableError::Invalid(_)) => Err(refusal),
+                Err(error) => Err(error),
+            }
+        }
+    }
 }
 
 /// Starts an operation and polls the catalog until it has finished.

@@ -5,7 +5,7 @@
 //! any other. Nodes may still have it cached under its former name. So its partitions are marked to refuse
 //! requests, and no other table serves under that name until all of them are.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -29,8 +29,11 @@ pub(crate) const DELETION_PREFIX: &str = "synod/tables/.deletion/";
 /// Each round of the reconciler reads all of them.
 pub(crate) const MAX_DELETED_TABLES: usize = 4096;
 
-/// Why [`Records::over_limits`] purges.
+/// Why [`Records::over_limits`] and [`Records::surplus`] purge.
 pub(crate) const TOO_MANY: &str = "the cluster has too many tables or partitions";
+
+/// Decides by the former name of a deleted table whether it may be purged before its time.
+pub(crate) type MayPurge<'a> = &'a (dyn Fn(&str) -> bool + Sync);
 
 /// A table that can be undeleted.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -58,6 +61,7 @@ pub(crate) struct Deletion {
     /// The transaction markers that a topic's partitions have missed, in order. An undelete writes them.
     pub missed: Vec<(GroupId, Bytes)>,
     config: Option<TopicConfig>,
+    /// Versions before 0.5.0 deleted a quota with its table. Now it stays with the name.
     quota: Option<u64>,
     assignments: Option<ManualAssignments>,
 }
@@ -137,7 +141,7 @@ impl Records {
             deleted_ms: now_ms,
             missed: Vec::new(),
             config: self.configs.remove(name),
-            quota: self.quotas.remove(name),
+            quota: None,
             assignments: self.assignments.remove(name),
         };
         if !can_keep {
@@ -155,7 +159,9 @@ impl Records {
         let mark = DeletionMark { number: self.catalog.next_number(), is_deleted: false };
         self.rename(&deleted_name, name, Deletion::ending_with(mark))?;
         self.configs.extend(old.config.map(|config| (name.into(), config)));
-        self.quotas.extend(old.quota.map(|quota| (name.into(), quota)));
+        if let Some(quota) = old.quota {
+            self.quotas.entry(name.into()).or_insert(quota);
+        }
         self.assignments.extend(old.assignments.map(|all| (name.into(), all)));
         Ok(())
     }
@@ -208,23 +214,30 @@ impl Records {
         Ok(true)
     }
 
-    /// The oldest deleted tables that exceed the catalog's limits, with this many further partitions.
-    pub fn over_limits(&self, added: usize) -> Vec<DeletionMark> {
+    /// The oldest deleted tables whose place this many further partitions need.
+    pub fn over_limits(&self, added: usize, may_purge: MayPurge<'_>) -> Vec<DeletionMark> {
         let all = self.catalog.tables.iter().flat_map(Table::all_partitions).count();
-        let deleted = self.expendable();
-        let mut excess = (all + added).saturating_sub(MAX_PARTITIONS);
-        if excess > deleted.iter().flat_map(|(table, _)| table.all_partitions()).count() {
-            // The new partitions are refused anyway.
-            excess = 0;
-        }
-        let mut marks = Vec::new();
-        for (table, deletion) in &deleted {
-            if excess > 0 || deleted.len() - marks.len() > MAX_DELETED_TABLES {
+        let (mut excess, mut marks) = ((all + added).saturating_sub(MAX_PARTITIONS), Vec::new());
+        for (table, deletion) in self.expendable() {
+            if excess > 0 && may_purge(table.original_name()) {
                 excess = excess.saturating_sub(table.all_partitions().count());
                 marks.push(deletion.mark);
             }
         }
-        marks
+        // Otherwise the new partitions are refused anyway.
+        if excess == 0 { marks } else { Vec::new() }
+    }
+
+    /// The deleted tables beyond the limit on their number: the oldest of the team that has the most. The
+    /// tables without a team count as one.
+    pub fn surplus(&self) -> Vec<DeletionMark> {
+        let deleted = self.expendable();
+        let mut by_team = BTreeMap::<_, Vec<DeletionMark>>::new();
+        for (table, deletion) in deleted.iter().rev() {
+            by_team.entry(self.team_of(&table.name)).or_default().push(deletion.mark);
+        }
+        let take_one = |_| by_team.values_mut().max_by_key(|marks| marks.len())?.pop();
+        (MAX_DELETED_TABLES..deleted.len()).filter_map(take_one).collect()
     }
 }
 

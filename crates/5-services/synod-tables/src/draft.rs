@@ -49,14 +49,13 @@ pub(crate) fn parse_draft_name(draft: &str) -> Option<(&str, LeaseId)> {
 
 impl Records {
     /// Gives a draft its final name. As after an undelete, it serves when its partitions have the new mark.
-    pub fn publish(&mut self, draft: &str, quota: Option<u64>) -> Result<(), TableError> {
+    pub fn publish(&mut self, draft: &str) -> Result<(), TableError> {
         let name = final_name(draft);
         let mark = DeletionMark { number: self.catalog.next_number(), is_deleted: false };
         self.rename(draft, name, Deletion::ending_with(mark))?;
         let (config, assignments) = (self.configs.remove(draft), self.assignments.remove(draft));
         self.configs.extend(config.map(|config| (name.into(), config)));
         self.assignments.extend(assignments.map(|all| (name.into(), all)));
-        self.quotas.extend(quota.map(|quota| (name.into(), quota)));
         Ok(())
     }
 }

@@ -60,11 +60,13 @@ pub use reconciler::{
 };
 pub use remote::{ASK_PATH, MAX_ASK_BYTES};
 pub use restore::RestoredCatalog;
-#[doc(hidden)]
-pub use router::CatalogGroups;
 pub use router::{
     Capture, CapturedPartition, ConfigEdit, NewTopic, QuarantinedReplica, Router, Section,
     StoredConfigs, TopicCatalog, TopicChanges, TopicClients, TopicConfig,
+};
+#[doc(hidden)]
+pub use router::{
+    CatalogGroups, FileSizes, GROUP_CONFIG_PREFIX, TeamReport, TeamSurvey, TeamUsage,
 };
 pub use scan::Scan;
 pub use snapshot::{SnapshotCall, TableSnapshot};

@@ -1,6 +1,6 @@
 //! The desired state in the catalog, together with the state that the nodes report.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use synod_base::{GroupId, NodeId, Wire, wire};
 use synod_request::Member;
@@ -58,6 +58,20 @@ impl GroupStatus<'_> {
 }
 
 impl Overview {
+    /// Leaves out all that concerns the other tables.
+    #[doc(hidden)]
+    pub fn retain_tables(&mut self, is_kept: &dyn Fn(&str) -> bool) {
+        let Catalog { tables, ledger } = &mut self.catalog;
+        tables.retain(|table| is_kept(&table.name));
+        ledger.removed.retain(|table| is_kept(&table.name));
+        ledger.retired.clear();
+        let groups = tables.iter().flat_map(Table::all_partitions).map(|partition| partition.group);
+        let groups = BTreeSet::from_iter(groups);
+        for (_, report) in &mut self.surveys {
+            report.replicas.retain(|replica| groups.contains(&replica.group));
+        }
+    }
+
     /// The status of every group for which a replica has responded.
     #[must_use]
     pub fn group_statuses(&self) -> BTreeMap<GroupId, GroupStatus<'_>> {

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use synod_base::readable::size;
+use synod_base::teams;
 
 use crate::table::TOPIC_PREFIX;
 
@@ -14,16 +15,19 @@ pub enum QuotaTarget {
     Table(String),
     /// A top-level directory of files, without a slash.
     Directory(String),
+    /// All data of a team.
+    Team(String),
 }
 
 impl QuotaTarget {
-    /// `topic`, `table` or `directory`, and the name.
+    /// `topic`, `table`, `directory` or `team`, and the name.
     #[must_use]
     pub fn kind_and_name(&self) -> (&'static str, &str) {
         match self {
             QuotaTarget::Topic(name) => ("topic", name),
             QuotaTarget::Table(name) => ("table", name),
             QuotaTarget::Directory(name) => ("directory", name),
+            QuotaTarget::Team(name) => ("team", name),
         }
     }
 
@@ -43,14 +47,29 @@ impl QuotaTarget {
             QuotaTarget::Topic(name) => format!("{TOPIC_PREFIX}{name}"),
             QuotaTarget::Table(name) => name.clone(),
             QuotaTarget::Directory(name) => format!("{DIRECTORY_PREFIX}{name}"),
+            QuotaTarget::Team(name) => format!("{TEAM_QUOTA_PREFIX}{name}"),
         }
     }
 
     pub(crate) fn from_catalog_name(name: &str) -> Self {
-        match (name.strip_prefix(TOPIC_PREFIX), name.strip_prefix(DIRECTORY_PREFIX)) {
-            (Some(topic), _) => QuotaTarget::Topic(topic.into()),
-            (_, Some(directory)) => QuotaTarget::Directory(directory.into()),
-            _ => QuotaTarget::Table(name.into()),
+        if let Some(topic) = name.strip_prefix(TOPIC_PREFIX) {
+            QuotaTarget::Topic(topic.into())
+        } else if let Some(directory) = name.strip_prefix(DIRECTORY_PREFIX) {
+            QuotaTarget::Directory(directory.into())
+        } else if let Some(team) = name.strip_prefix(TEAM_QUOTA_PREFIX) {
+            QuotaTarget::Team(team.into())
+        } else {
+            QuotaTarget::Table(name.into())
+        }
+    }
+
+    /// The team to which it belongs, if such a team exists.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn owner(&self) -> Option<&str> {
+        match self {
+            QuotaTarget::Team(name) => Some(name),
+            other => teams::owner(other.kind_and_name().1.as_bytes()),
         }
     }
 }
@@ -63,3 +82,4 @@ impl fmt::Display for QuotaTarget {
 }
 
 const DIRECTORY_PREFIX: &str = "directory:";
+pub(crate) const TEAM_QUOTA_PREFIX: &str = "team:";

@@ -10,6 +10,7 @@ use std::ops::{Bound, RangeBounds};
 use std::time::Duration;
 
 use bytes::Bytes;
+use sha2::{Digest, Sha256};
 use synod_base::wire;
 use synod_request::rows::{
     Expect, Key, MAX_KEY_BYTES, MAX_TXN_BYTES, MAX_TXN_STEPS, MAX_VALUE_BYTES, Span, Txn,
@@ -263,6 +264,24 @@ impl Transaction {
             step.add_to(&mut txn);
         }
         Some((table, txn))
+    }
+
+    /// Whether it has a request ID of any kind.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_request_id(&self) -> bool {
+        self.request_id.is_some() || self.once.is_some()
+    }
+
+    /// Replaces its request IDs with ones that only the team with this ID uses. It has passed `check`.
+    #[doc(hidden)]
+    pub fn scope_request_ids(&mut self, team_id: u32) {
+        for id in self.request_id.iter_mut().chain(&mut self.once) {
+            // A prefix would take the longest IDs over the limit.
+            let digest =
+                String::from_iter(Sha256::digest(&*id).iter().map(|byte| format!("{byte:02x}")));
+            *id = format!("\0{team_id}/{digest}");
+        }
     }
 
     /// Checks all that does not depend on the catalog.

@@ -17,6 +17,12 @@ impl QueueNames {
         QueueNames { rest: KeyRange::prefix(TASKS_PREFIX), consistency }
     }
 
+    /// Only the queues whose names start with `prefix`.
+    #[must_use]
+    pub fn with_prefix(consistency: Consistency, prefix: &str) -> QueueNames {
+        QueueNames { rest: KeyRange::prefix(format!("{TASKS_PREFIX}{prefix}")), consistency }
+    }
+
     /// Any client can write keys under the prefix, so the name may be invalid.
     pub async fn next<K: Kv>(&mut self, kv: &K) -> Result<Option<String>, ClientError> {
         loop {

@@ -115,6 +115,7 @@ async fn groups_of(router: &Router, table: &str) -> Result<Option<Vec<GroupId>>,
 pub(crate) fn to_file_error(error: TableError) -> FileError {
     match error {
         TableError::NoRoom => FileError::NoSpace,
+        TableError::QuotaExceeded(why) => FileError::QuotaExceeded(why),
         TableError::Unavailable(why) => FileError::Unavailable(why),
         TableError::Unknown(why) => FileError::Unknown(why),
         other => FileError::Invalid(other.to_string()),

@@ -1,17 +1,18 @@
-//! Enforces the quotas of top-level directories, which count complete files and parts.
+//! Enforces the quotas of top-level directories and teams, which count complete files and parts.
 //!
 //! An upload fails at the first chunk that does not fit. A node commits one change to such directories at a
 //! time, so only commits on different nodes at the same moment can exceed a quota.
 
 use std::collections::BTreeMap;
 
+use synod_base::teams;
 use synod_file_store::{IndexQuery, top_directory};
 use synod_files::objects::{DRAFT_PREFIX, ObjectChange, Publication, without_draft_prefix};
 use synod_files::{Call, FileError, Layout, Rename};
 use synod_tables::QuotaTarget;
 use tokio::sync::MutexGuard;
 
-use crate::partitions::Partitions;
+use crate::partitions::{Partitions, to_file_error};
 use crate::service::FileService;
 
 /// What a call adds: a number of bytes for a path, or the files that it moves.
@@ -64,12 +65,66 @@ impl FileService {
         }
     }
 
+    /// The size in bytes of each team's files.
+    pub async fn team_sizes(&self, teams: Vec<String>) -> Result<Vec<u64>, FileError> {
+        match self.partitions().await? {
+            Some(all) => all.read_index(IndexQuery::TeamSizes(teams)).await,
+            None => Ok(vec![0; teams.len()]),
+        }
+    }
+
+    /// As with rows, all of a new file must fit, even if it replaces one.
+    async fn check_team_quotas(
+        &self,
+        all: &Partitions,
+        growth: Growth<'_>,
+    ) -> Result<(), FileError> {
+        let checked = match growth {
+            // It counts when the upload is committed.
+            Growth::Chunk(path, bytes) => {
+                let Some(team) = owner(path) else { return Ok(()) };
+                self.router.check_team_room(team, bytes).await
+            }
+            Growth::File(path, bytes) | Growth::Part(path, bytes) => {
+                let Some(team) = owner(path) else { return Ok(()) };
+                self.router.check_team_quota(team, bytes).await
+            }
+            Growth::Move(rename) => return Box::pin(self.check_moves_to_teams(all, rename)).await,
+            // A draft already counts for its team.
+            Growth::Publication(_) | Growth::None => Ok(()),
+        };
+        checked.map_err(to_file_error)
+    }
+
+    async fn check_moves_to_teams(
+        &self,
+        all: &Partitions,
+        rename: &Rename,
+    ) -> Result<(), FileError> {
+        let mut arrivals = BTreeMap::<String, Vec<String>>::new();
+        for [from, to] in rename.paths() {
+            if let Some(team) = owner(&to).filter(|team| owner(&from) != Some(team)) {
+                arrivals.entry(team.into()).or_default().push(from);
+            }
+        }
+        for (team, paths) in arrivals {
+            let mut bytes = 0;
+            for paths in paths.chunks(PATHS_PER_QUERY) {
+                let query = IndexQuery::Sizes { directory: String::new(), paths: paths.into() };
+                bytes += all.read_index::<(u64, u64)>(query).await?.1;
+            }
+            self.router.check_team_quota(&team, bytes).await.map_err(to_file_error)?;
+        }
+        Ok(())
+    }
+
     /// Keep the result until the call has been executed.
     pub(crate) async fn check_quotas(
         &self,
         all: &Partitions,
         growth: Growth<'_>,
     ) -> Result<Option<MutexGuard<'_, ()>>, FileError> {
+        self.check_team_quotas(all, growth).await?;
         let mut guard = None;
         for (directory, paths) in affected_files(growth) {
             let target = QuotaTarget::Directory(without_draft_prefix(&directory).into());
@@ -106,6 +161,10 @@ impl FileService {
         }
         Ok(guard)
     }
+}
+
+fn owner(path: &str) -> Option<&str> {
+    teams::owner(without_draft_prefix(path).as_bytes())
 }
 
 /// For each directory that may grow: the file that an upload replaces, or those that a rename moves there.

@@ -22,6 +22,7 @@ mod placement;
 mod quotas;
 mod scram;
 mod session;
+mod teams;
 mod throttle;
 mod topic_uuid;
 mod topics;
@@ -35,4 +36,6 @@ pub use delivery::Delivery;
 pub use host::{Access, Address, Addresses, Host, Resource, Unrestricted, Users};
 pub use scram::{Credential, CredentialChanges, Mechanism, ScramLogin};
 pub use session::CloseReason;
+#[doc(hidden)]
+pub use teams::TeamIds;
 pub use used_names::UsedNames;

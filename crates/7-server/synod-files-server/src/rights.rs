@@ -12,7 +12,8 @@ use synod_files::objects::{
     without_draft_prefix,
 };
 use synod_files::{
-    Call, Commit, Condition, FileError, PERMISSION_PREFIX, Rename, Transport, directory_prefix,
+    Call, Commit, Condition, FileError, List, PERMISSION_PREFIX, Rename, Transport,
+    directory_prefix,
 };
 use synod_node::{Identity, RequestError};
 use synod_state::auth::Access::{self, Read, Write};
@@ -56,6 +57,11 @@ impl Authorized {
         if self.server.users.borrow().enabled {
             call.check()?;
             if let Err(denial) = self.authorize(call).await {
+                if let Call::List(list) = call
+                    && self.narrow_to_team(list)
+                {
+                    return self.authorize(call).await.map(|()| Admission::Unchanged);
+                }
                 return self.admit_addition(call, denial).await;
             }
         }
@@ -78,6 +84,13 @@ impl Authorized {
             Ok(()) => Ok(Admission::Unchanged),
             Err(denial) => self.admit_addition_of_object(call, denial).await,
         }
+    }
+
+    /// Limits a listing of the root to the names of the sender's team. Returns whether it has.
+    fn narrow_to_team(&self, list: &mut List) -> bool {
+        let users = self.server.users.borrow();
+        let team = users.team_of(&self.who).filter(|_| list.prefix.is_empty());
+        team.map(|team| list.prefix = synod_base::teams::prefix(team)).is_some()
     }
 
     /// Whether the sender is a current user, or need not be one.

@@ -14,6 +14,7 @@
 use std::collections::BTreeSet;
 
 use synod_base::Revision;
+use synod_base::teams::owner_of_key;
 use synod_jobs::JobSpec;
 use synod_jobs::cluster::names::{FILES, JobKey, Key, PREFIX};
 use synod_jobs::cluster::records::decode;
@@ -25,7 +26,8 @@ use synod_state::kv::{
 };
 
 use super::stores::{
-    file_input_ranges, file_output_range, input_range, output_range, table_range, topic_range,
+    file_input_ranges, file_output_range, input_range, input_revision, output_range, table_range,
+    topic_range,
 };
 
 /// The prefix of the records of all jobs.
@@ -158,6 +160,14 @@ impl Writer<'_> {
         let Some(JobRecord { spec, .. }) = decode(value) else {
             return self.auth.check_root(self.who);
         };
+        // A worker would read the keys of an earlier team with the same name.
+        if let Some(team) = self.auth.team_of(self.who) {
+            let mut revisions = spec.inputs.iter().filter_map(|url| input_revision(url));
+            let since = self.kv.team_since(team);
+            if revisions.any(|(key, at)| owner_of_key(&key) == Some(team) && Some(at) < since) {
+                return Err(AuthRefusal::PermissionDenied);
+            }
+        }
         needed_for(&spec)
             .iter()
             .try_for_each(|own| self.auth.check(self.who, own.access, &own.range))

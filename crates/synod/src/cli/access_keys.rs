@@ -102,6 +102,12 @@ impl AccessKeys {
     }
 }
 
+/// Returns the ID and the secret of a new key.
+pub async fn create_key(api: &Api, owner: &str) -> Result<(String, String), Failure> {
+    let key: Key = api.apply(&KEYS, json!({ "create": owner })).await?;
+    Ok((key.access_key_id, key.secret_access_key))
+}
+
 async fn create(cluster: &Cluster, owner: &str, json: bool) -> Outcome {
     let key: Key = Api::new(cluster)?.apply(&KEYS, json!({ "create": owner })).await?;
     let mut out = std::io::stdout().lock();

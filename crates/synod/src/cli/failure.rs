@@ -128,7 +128,8 @@ fn fix_of(error: &RequestError) -> &'static str {
         },
         RequestError::TooLarge => "; the default request size limit is 1.5 MiB",
         RequestError::DiskFull => {
-            "; free up disk space on the servers, or look for a stalled feed in `synod feeds list`"
+            "; free up disk space on the servers, or look for a stalled feed in `synod feeds list` or a \
+             full team in `synod teams list`"
         }
         RequestError::MemberNotFound => "; see `synod members list`",
         RequestError::Unsteady => "; retry in a few seconds, see `synod status`",

@@ -80,6 +80,7 @@ mod systemd;
 mod table;
 mod task_output;
 mod tasks;
+mod teams;
 mod threads;
 mod topics;
 mod txn;
@@ -188,6 +189,7 @@ enum Command {
     GiveUp(give_up::GiveUp),
     Import(import::Import),
     Move(Box<moving::Move>),
+    Teams(teams::Teams),
     Users(auth::Users),
     Roles(auth::Roles),
     Auth(auth::Auth),
@@ -288,6 +290,7 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
         Command::GiveUp(command) => command.run(),
         Command::Import(command) => command.run(),
         Command::Move(command) => command.run(),
+        Command::Teams(command) => command.run(),
         Command::Users(command) => command.run(),
         Command::Roles(command) => command.run(),
         Command::Auth(command) => command.run(),

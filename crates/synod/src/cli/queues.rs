@@ -7,12 +7,18 @@ use synod::client::{Consistency, Remote};
 use synod::tasks::{Queue, TaskCounts};
 use synod_tasks::QueueNames;
 
-use super::Outcome;
+use super::connect::Cluster;
 use super::output::{plain, print_objects, print_table};
 use super::partitions::heading;
+use super::{Outcome, teams};
 
-pub async fn print_status(kv: &Remote, queue: Option<String>, json: bool) -> Outcome {
-    let Some(name) = queue else { return print_all(kv, json).await };
+pub async fn print_status(
+    cluster: &Cluster,
+    kv: &Remote,
+    queue: Option<String>,
+    json: bool,
+) -> Outcome {
+    let Some(name) = queue else { return print_all(cluster, kv, json).await };
     let counts = by_state(Queue::new(kv, &name)?.counts().await?);
     if json {
         return print_objects([object(name, counts)]);
@@ -20,8 +26,13 @@ pub async fn print_status(kv: &Remote, queue: Option<String>, json: bool) -> Out
     Ok(counts.iter().try_for_each(|(state, count)| writeln!(stdout(), "{state:<8} {count}"))?)
 }
 
-async fn print_all(kv: &Remote, json: bool) -> Outcome {
-    let (mut names, mut all) = (QueueNames::new(Consistency::Linearizable), Vec::new());
+async fn print_all(cluster: &Cluster, kv: &Remote, json: bool) -> Outcome {
+    let prefix = match QueueNames::new(Consistency::Linearizable).next(kv).await {
+        Ok(_) => String::new(),
+        Err(error) => teams::own_prefix(cluster, error).await?,
+    };
+    let (mut names, mut all) =
+        (QueueNames::with_prefix(Consistency::Linearizable, &prefix), Vec::new());
     while let Some(name) = names.next(kv).await? {
         // Any client can write keys under the prefix, and an invalid name is no queue.
         if let Ok(queue) = Queue::new(kv, &name) {

@@ -1,4 +1,4 @@
-//! `synod quotas`: lists the sizes of topics, tables and top-level directories, and limits them.
+//! `synod quotas`: lists the sizes of topics, tables, top-level directories and teams, and limits them.
 
 use std::io::Write;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use super::output::{plain, print_table};
 use super::partitions::heading;
 use super::{Outcome, parse};
 
-/// Show or limit the sizes of topics, tables and directories
+/// Show or limit the sizes of topics, tables, directories and teams
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:
   synod quotas list
@@ -60,9 +60,9 @@ enum Command {
 #[derive(Args, Debug)]
 struct Target {
     /// Kind of data
-    #[arg(value_parser = ["topic", "table", "directory"])]
+    #[arg(value_parser = ["topic", "table", "directory", "team"])]
     kind: String,
-    /// Name of the topic, table or top-level directory
+    /// Name of the topic, table, top-level directory or team
     name: String,
 }
 

@@ -240,7 +240,9 @@ impl Tasks {
                     }
                     writeln!(out, "{}", submission.id)?;
                 }
-                Action::Status { queue, json } => queues::print_status(&kv, queue, json).await?,
+                Action::Status { queue, json } => {
+                    queues::print_status(&self.cluster, &kv, queue, json).await?
+                }
                 Action::List { queue, state, limit, json } => {
                     let state = match state {
                         State::Ready => TaskStatus::Ready,

@@ -124,6 +124,8 @@ pub enum IndexQuery {
     IdleMultiparts { before_ms: u64, idle_ms: u64 },
     /// Returns whether a bucket or any of its objects has an ACL.
     HasAcls(String),
+    /// Returns a `Vec<u64>` with the size of each team's files. Since format 6.
+    TeamSizes(Vec<String>),
 }
 
 /// The work for a collector, as of one moment.
@@ -157,6 +159,7 @@ wire!(enum IndexQuery {
     63 => Locate { file, index }, 64 => ChunkAt { id, offset },
     65 => ExpiryPage(list), 66 => Reports(after), 67 => MayContinue { upload, user },
     68 => Ages(ids), 69 => IdleMultiparts { before_ms, idle_ms }, 70 => HasAcls(bucket),
+    71 => TeamSizes(teams),
 });
 wire!(struct Backlog { last, uploads, garbage });
 wire!(struct Attempt { token, now_ms, layout, is_repeated });

@@ -369,6 +369,9 @@ impl Index {
                 let directory_bytes = self.directories.of(&self.records, &directory)?;
                 Ok::<_, FileError>((directory_bytes, file_bytes)).to_bytes()
             }
+            IndexQuery::TeamSizes(teams) => {
+                Ok::<_, FileError>(self.directories.of_teams(&self.records, &teams)?).to_bytes()
+            }
             IndexQuery::Directories(names) => {
                 Ok::<_, FileError>(self.directories.report(&self.records, names)?).to_bytes()
             }

@@ -1,10 +1,12 @@
-//! The sizes of the top-level directories. They are not stored, so the replicas of all versions stay equal:
+//! The sizes of top-level directories and teams. They are not stored, so replicas of all versions stay equal:
 //! the first query counts all files and parts, and from then on each change updates the sums.
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
+use synod_base::teams;
 use synod_request::files::FileInfo;
+use synod_request::objects::DRAFT_PREFIX;
 use synod_storage::engine::EngineError;
 
 use super::multipart::Session;
@@ -19,8 +21,15 @@ pub fn top_directory(path: &str) -> Option<&str> {
 #[derive(Default)]
 pub(super) struct DirectorySizes(OnceLock<Sizes>);
 
-/// In bytes. Directories of size 0 are left out.
-type Sizes = BTreeMap<String, u64>;
+/// In bytes. Those of size 0 are left out.
+#[derive(Default)]
+struct Sizes {
+    directories: ByName,
+    /// A team also has files in the root, and drafts.
+    teams: ByName,
+}
+
+type ByName = BTreeMap<String, u64>;
 
 impl DirectorySizes {
     pub fn add(&mut self, path: &str, bytes: u64) {
@@ -36,12 +45,17 @@ impl DirectorySizes {
     }
 
     pub fn of(&self, records: &Records, directory: &str) -> Result<u64, EngineError> {
-        Ok(self.all(records)?.get(directory).copied().unwrap_or(0))
+        Ok(self.all(records)?.directories.get(directory).copied().unwrap_or(0))
+    }
+
+    pub fn of_teams(&self, records: &Records, teams: &[String]) -> Result<Vec<u64>, EngineError> {
+        let all = &self.all(records)?.teams;
+        Ok(teams.iter().map(|team| all.get(team).copied().unwrap_or(0)).collect())
     }
 
     /// The named directories, and the largest ones.
-    pub fn report(&self, records: &Records, named: Vec<String>) -> Result<Sizes, EngineError> {
-        let all = self.all(records)?;
+    pub fn report(&self, records: &Records, named: Vec<String>) -> Result<ByName, EngineError> {
+        let all = &self.all(records)?.directories;
         let mut largest = Vec::from_iter(all);
         synod_base::sort::by_key(&mut largest, |(_, bytes)| std::cmp::Reverse(**bytes));
         largest.truncate(MAX_REPORTED);
@@ -50,7 +64,7 @@ impl DirectorySizes {
     }
 
     fn all(&self, records: &Records) -> Result<&Sizes, EngineError> {
-        let mut sizes = Sizes::new();
+        let mut sizes = Sizes::default();
         if self.0.get().is_none() {
             records.scan(Section::Files, &[], None, |file: FileInfo| {
                 update(&mut sizes, &file.path, file.size_bytes, u64::saturating_add);
@@ -71,11 +85,14 @@ impl DirectorySizes {
 }
 
 fn update(sizes: &mut Sizes, path: &str, bytes: u64, change: fn(u64, u64) -> u64) {
-    let Some(directory) = top_directory(path) else { return };
-    match change(sizes.get(directory).copied().unwrap_or(0), bytes) {
-        0 => sizes.remove(directory),
-        bytes => sizes.insert(directory.into(), bytes),
-    };
+    let team = teams::owner(path.strip_prefix(DRAFT_PREFIX).unwrap_or(path).as_bytes());
+    for (all, name) in [(&mut sizes.directories, top_directory(path)), (&mut sizes.teams, team)] {
+        let Some(name) = name else { continue };
+        match change(all.get(name).copied().unwrap_or(0), bytes) {
+            0 => all.remove(name),
+            bytes => all.insert(name.into(), bytes),
+        };
+    }
 }
 
 const MAX_REPORTED: usize = 256;

@@ -14,6 +14,7 @@ use synod_base::{LeaseId, Revision};
 use super::index_key::IndexKey;
 use super::parts::{listed_bytes, numbers_bytes};
 use super::record::EventId;
+use super::team_bytes::TeamBytes;
 use super::{EventKind, KeyRange, KeyValue};
 
 /// All keys, in bytewise order.
@@ -25,6 +26,7 @@ pub(crate) struct KeyIndex {
     last_delete: Revision,
     events: usize,
     bytes: u64,
+    pub(super) team_bytes: TeamBytes,
 }
 
 type Keys = BTreeMap<IndexKey, KeyHistory>;
@@ -202,6 +204,7 @@ impl KeyIndex {
     pub fn record(&mut self, key: &[u8], event_ref: EventRef, state: LiveKey) {
         self.events += 1;
         self.bytes += event_ref.history_bytes(key);
+        self.team_bytes.on_recorded(key, event_ref);
         let is_live = event_ref.kind == EventKind::Put;
         let (from, to) = if is_live {
             (&mut self.deleted, &mut self.live)
@@ -255,6 +258,7 @@ impl KeyIndex {
             let before = history.len();
             let dropped = |event_ref: EventRef| {
                 freed += event_ref.history_bytes(key);
+                self.team_bytes.on_compacted(key, event_ref);
                 dropped(event_ref.id);
             };
             if history.compact(compacted(&key[..]), dropped) {

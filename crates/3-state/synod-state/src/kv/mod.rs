@@ -33,6 +33,7 @@ mod range_walk;
 mod record;
 mod scrub;
 mod selection;
+mod team_bytes;
 mod txn;
 mod value_cache;
 mod window;

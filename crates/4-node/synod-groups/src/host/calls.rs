@@ -338,6 +338,8 @@ impl PartitionHost {
             Call::ClusterView
             | Call::KeyChanges(_)
             | Call::SlowMembers
+            | Call::TeamKeyBytes(_)
+            | Call::LimitTeamKeys(_)
             | Call::CatalogChanges(_) => Some(Err(CallError::Malformed)),
         };
         match result {

@@ -103,6 +103,14 @@ impl Node {
             };
             let result = result.map(|changes| Outcome::Answer(changes.to_bytes()));
             self.reply(token, Ok((self.header(), Response::Groups(result))));
+        } else if let Call::TeamKeyBytes(teams) = &call {
+            let sizes = teams.iter().map(|team| self.state.kv.team_bytes(team).unwrap_or(0));
+            let answer = Outcome::Answer(Vec::from_iter(sizes).to_bytes());
+            self.reply(token, Ok((self.header(), Response::Groups(Ok(answer)))));
+        } else if let Call::LimitTeamKeys(limits) = call {
+            self.io.team_key_limits = limits.into_iter().collect();
+            let answer = Outcome::Answer(true.to_bytes());
+            self.reply(token, Ok((self.header(), Response::Groups(Ok(answer)))));
         } else if !self.state.applied.members.contains_key(&node) {
             self.reply(token, Ok((self.header(), Response::Groups(Err(CallError::Unreachable)))));
         } else if let Err(reason) = self.groups.on_call(now, token, node, call) {

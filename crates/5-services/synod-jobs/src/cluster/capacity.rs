@@ -46,6 +46,14 @@ impl<'v> Capacity<'v> {
         self.eligible.contains(worker) && (has_own || running < self.part_of(worker))
     }
 
+    /// For the worker that keeps a slot spare, the number of its other slots. A single slot is never spare.
+    pub(super) fn slots_before_spare(&self, worker: &WorkerId) -> Option<u32> {
+        let slots = self.part_of(worker);
+        let has_spare =
+            self.eligible.last() == Some(&worker) && (slots > 1 || self.eligible.len() > 1);
+        has_spare.then(|| slots.saturating_sub(1))
+    }
+
     /// Workers that may take a task of the job now.
     pub(super) fn workers(&self) -> impl Iterator<Item = &'v WorkerId> {
         self.eligible.iter().copied().filter(|worker| self.left(worker) > 0)

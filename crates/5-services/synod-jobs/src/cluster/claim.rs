@@ -4,10 +4,11 @@
 //! record, the task's record and the absence of a claim on that slot. The claim is attached to the worker's
 //! lease, so the tasks of a lost worker become pending automatically.
 //!
-//! Jobs are ordered by priority, then by age, and maps run before reduces. A worker starts with the reduces
-//! of its own share of the partitions, whose input it has largely prefetched. It takes other reduces only
-//! after a short delay (delay scheduling), unless it holds most of their input. When no task is pending, it
-//! runs backup attempts of the stragglers that the coordinator has marked.
+//! Jobs are ordered by their team's running tasks (`team_slots.rs`), by priority, then by age, and maps run
+//! before reduces. A worker starts with the reduces of its own share of the partitions, whose input it has
+//! largely prefetched. It takes other reduces only after a short delay (delay scheduling), unless it holds
+//! most of their input. When no task is pending, it runs backup attempts of the stragglers that the
+//! coordinator has marked.
 //!
 //! Among the maps, a worker first takes those whose input its node stores.
 
@@ -188,12 +189,19 @@ fn eligible_jobs<'v>(
     });
     let mut open: Vec<_> = running.collect();
     // Jobs are listed by age, and the sort is stable.
-    synod_base::sort::by_key(&mut open, |(.., job)| Reverse(job.record.spec.priority));
+    let by_team = view.running_by_team();
+    synod_base::sort::by_key(&mut open, |(id, _, job)| {
+        (by_team.get(&view.team_of(id)).copied(), Reverse(job.record.spec.priority))
+    });
     let open = open.into_iter().map(|(id, job_view, job)| {
         let free_slots = Capacity::of(view, job_view);
         EligibleJob { id, job_view, job, free_slots }
     });
-    open.filter(move |open| open.free_slots.is_within_share(&ask.me.id, ask.running))
+    open.filter(move |EligibleJob { id, free_slots, .. }| {
+        let running = ask.busy.iter().map(|(job, _)| job);
+        free_slots.is_within_share(&ask.me.id, ask.running)
+            && !view.is_left_to_others(id, free_slots, &ask.me.id, running)
+    })
 }
 
 /// Whether the failures of a task leave it another attempt. If not, the coordinator is about to end the job.

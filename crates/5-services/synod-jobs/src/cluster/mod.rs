@@ -31,6 +31,7 @@ mod fetch_failure;
 mod index;
 mod map_output;
 mod staged;
+mod team_slots;
 mod work_meter;
 
 pub use attempt_slot::AttemptSlot;

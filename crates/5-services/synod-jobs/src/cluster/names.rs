@@ -3,6 +3,7 @@
 //! ```text
 //! synod/jobs/coordinator/<lease>            who coordinates: an election, etcd's recipe
 //! synod/jobs/worker/<worker>                one worker, with its lease
+//! synod/jobs/team/<team>--                  a team that shares the slots with others
 //! synod/jobs/signer/<public key>            on etcd: may sign requests to workers, with a lease
 //! synod/jobs/job/<job>/record               spec, state, epoch
 //! synod/jobs/job/<job>/cancel               somebody wants it to end

@@ -8,6 +8,7 @@ use crate::cluster::names::{JobId, JobKey, Key, TaskId, TaskKind, WorkerId};
 use crate::cluster::records::{
     ClaimRecord, JobRecord, JobState, TaskDone, TaskRecord, UnreadableRecord, WorkerRecord, decode,
 };
+use crate::cluster::team_slots::team_in;
 use crate::given_up::{GivenUp, kept};
 use crate::progress::{Phase, Snapshot};
 use crate::report::JobReport;
@@ -40,6 +41,8 @@ pub struct View {
     pub workers: BTreeMap<WorkerId, Versioned<WorkerRecord>>,
     /// Jobs, oldest first.
     pub jobs: BTreeMap<JobId, JobView>,
+    /// Those that `synod teams create` has made. Any role can have jobs with a team's name in their IDs.
+    pub(super) teams: BTreeSet<String>,
     revision: Revision,
 }
 
@@ -94,7 +97,7 @@ impl View {
 
     fn put(&mut self, kv: &KeyValue) {
         match Key::parse(&kv.key) {
-            None => {}
+            None => self.teams.extend(team_in(&kv.key).map(String::from)),
             Some(Key::Worker(worker)) => {
                 if let Some(record) = versioned(kv) {
                     self.workers.insert(worker, record);
@@ -110,7 +113,7 @@ impl View {
 
     fn delete(&mut self, key: &[u8], revision: Revision) {
         match Key::parse(key) {
-            None => {}
+            None => self.teams.retain(|team| team_in(key) != Some(team)),
             Some(Key::Worker(worker)) => {
                 self.workers.remove(&worker);
             }

@@ -351,8 +351,12 @@ async fn run(router: &Router, operation: Operation) -> Result<(), TableError> {
                 None => router.retry_context(&table).load_split_key(group).await?,
             };
             let Some(at) = middle else { return Ok(()) };
-            router.begin_split(&table, &at, false).await?;
-            router.finish(&table).await
+            match router.begin_split(&table, &at, false).await {
+                // The range grows instead, and `synod teams list` shows that the team is at its limit.
+                Err(TableError::QuotaExceeded(_)) => Ok(()),
+                Err(error) => Err(error),
+                Ok(()) => router.finish(&table).await,
+            }
         }
         Operation::Merge { table, at } => {
             router.begin_merge(&table, &at).await?;

@@ -11,13 +11,14 @@ use synod_request::groups::{Call, DeletionMark, Outcome};
 use tokio::time::timeout;
 
 use super::ReconcilerEvent;
-use crate::deletion::TOO_MANY;
+use crate::deletion::{MAX_DELETED_TABLES, TOO_MANY};
 use crate::error::TableError;
 use crate::overview::{GroupStatus, Overview};
 use crate::router::Router;
 use crate::router::deletion::PURGES_PER_EDIT;
 use crate::router::records::{REPLACED_KEY, Records, SURVEY_TIMEOUT};
 use crate::table::Table;
+use crate::team::TEAM_PREFIX;
 
 /// The history kept between rounds. Times are relative to an arbitrary origin.
 #[derive(Default)]
@@ -43,10 +44,12 @@ impl Purges {
             return Ok(Vec::new());
         }
         // This read follows that of the deletions, so it has each of them that was a replacement.
-        let Some(Records { replaced, .. }) = router.read_locally(REPLACED_KEY).await else {
-            return Err(TableError::Unavailable("the catalog cannot be read".into()));
-        };
+        let unreadable = || TableError::Unavailable("the catalog cannot be read".into());
+        let replaced = router.read_locally(REPLACED_KEY).await.ok_or_else(unreadable)?.replaced;
         (records.catalog, records.replaced) = (overview.catalog.clone(), replaced);
+        if records.deletions.len() > MAX_DELETED_TABLES {
+            records.teams = router.read_locally(TEAM_PREFIX).await.ok_or_else(unreadable)?.teams;
+        }
         let (rooms, now_ms) = (rooms(router, overview).await, router.now_ms().await?);
         let mut plan = self.plan_early(now, &records, overview, &rooms);
         let deleted = records.deleted();
@@ -70,8 +73,7 @@ impl Purges {
         rooms: &[(NodeId, u64)],
     ) -> Plan {
         let mut plan = Plan::new();
-        // A split needs one more partition.
-        for mark in records.over_limits(1) {
+        for mark in records.surplus() {
             plan.insert(mark, Some(TOO_MANY.into()));
         }
         let (statuses, earlier) = (overview.group_statuses(), std::mem::take(&mut self.lost_since));
@@ -227,8 +229,11 @@ mod tests {
     fn new_partitions_take_the_place_of_the_oldest_only_if_they_then_fit() {
         let (records, _, marks) = cluster();
         for (spare, count) in [(4, 0), (3, 1), (1, 3), (0, 0)] {
-            assert_eq!(records.over_limits(MAX_PARTITIONS + 1 - spare), marks[..count]);
+            assert_eq!(records.over_limits(MAX_PARTITIONS + 1 - spare, &|_| true), marks[..count]);
         }
+        let only_a = |name: &str| name == "a";
+        assert_eq!(records.over_limits(MAX_PARTITIONS - 2, &only_a), marks[2..]);
+        assert_eq!(records.over_limits(MAX_PARTITIONS - 1, &only_a), []);
     }
 
     #[test]
@@ -240,7 +245,7 @@ mod tests {
             Vec::from_iter(purges.plan_early(now, &records, overview, rooms).into_keys())
         };
         assert_eq!(plan(Duration::ZERO, &overview, &[(NODE, 0)]), marks[1..2]);
-        assert_eq!(records.over_limits(MAX_PARTITIONS - 2), marks[1..2]);
+        assert_eq!(records.over_limits(MAX_PARTITIONS - 2, &|_| true), marks[1..2]);
         overview.surveys[0].1.replicas.clear();
         assert_eq!(plan(Duration::ZERO, &overview, &[]), []);
         assert_eq!(plan(LOST_AFTER, &overview, &[]), marks[1..]);

@@ -24,7 +24,6 @@ impl Router {
     ) -> Result<(), TableError> {
         let view = self.roster().await?;
         self.meet_hosts(&view.members).await;
-        self.make_room(lists.len()).await?;
         let up = self.survey_for_assignment().await?.responding();
         let created = self.edit_records(|records, members| {
             records.create_topic(new, PartitionKind::TOPIC, view.protocol, members)?;
@@ -44,7 +43,6 @@ impl Router {
         lists: &[Vec<NodeId>],
     ) -> Result<(), TableError> {
         let up = self.survey_for_assignment().await?.responding();
-        self.make_room(lists.len()).await?;
         let grown = self.edit_records(|records, members| {
             records.catalog.grow(table, count, members, &records.others)?;
             records.assign_new(table, lists, members, &up)

@@ -19,7 +19,7 @@ use tokio::sync::MutexGuard;
 use super::Router;
 use super::records::Records;
 use crate::catalog::{CATALOG_PREFIX, Catalog, MAX_PARTITIONS};
-use crate::deletion::MAX_DELETED_TABLES;
+use crate::deletion::MayPurge;
 use crate::error::TableError;
 use crate::kinds::TableKinds;
 use crate::placement::Load;
@@ -31,6 +31,8 @@ use crate::team::owner_of_table;
 pub(super) struct CatalogCopy {
     pub records: Records,
     load: Load,
+    /// By owner, without deleted tables.
+    partitions: BTreeMap<String, usize>,
     /// The former and the current name of each deleted table.
     deleted: BTreeSet<(String, String)>,
 }
@@ -126,6 +128,12 @@ impl CatalogCopy {
             } else {
                 self.deleted.remove(&names)
             };
+        } else if let Some(owner) = owner_of_table(name) {
+            let added = step * table.all_partitions().count() as isize;
+            match self.partitions.remove(owner).unwrap_or(0).saturating_add_signed(added) {
+                0 => {}
+                count => drop(self.partitions.insert(owner.into(), count)),
+            }
         }
     }
 
@@ -153,6 +161,14 @@ impl CatalogCopy {
         let (tables, mut others) = (Vec::from_iter(tables.cloned()), self.load.clone());
         tables.iter().flat_map(Table::all_partitions).for_each(|one| others.count(&one.nodes, -1));
         let owners = BTreeSet::from_iter(names.iter().filter_map(|name| owner_of_table(name)));
+        let mut other_partitions = entries(&self.partitions, &owners);
+        for table in tables.iter().filter(|table| !table.is_deleted()) {
+            if let Some(count) =
+                owner_of_table(&table.name).and_then(|own| other_partitions.get_mut(own))
+            {
+                *count = count.saturating_sub(table.all_partitions().count());
+            }
+        }
         Records {
             ledger_revision: all.ledger_revision,
             catalog: Catalog { tables, ledger: all.catalog.ledger.clone() },
@@ -167,14 +183,14 @@ impl CatalogCopy {
             reused: all.reused.clone(),
             replaced: all.replaced.clone(),
             others,
+            other_partitions,
         }
     }
 
     /// See [`Records::over_limits`].
-    pub fn over_limits(&self, added: usize) -> Vec<DeletionMark> {
-        let fits = self.load.partitions + added <= MAX_PARTITIONS
-            && self.deleted.len() <= MAX_DELETED_TABLES;
-        if fits { Vec::new() } else { self.records.over_limits(added) }
+    pub fn over_limits(&self, added: usize, may_purge: MayPurge<'_>) -> Vec<DeletionMark> {
+        let fits = self.load.partitions + added <= MAX_PARTITIONS;
+        if fits { Vec::new() } else { self.records.over_limits(added, may_purge) }
     }
 }
 

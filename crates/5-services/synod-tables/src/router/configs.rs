@@ -16,6 +16,9 @@ use crate::table::Table;
 /// By the name of a topic's table. Names that start with a dot belong to no table.
 pub type StoredConfigs = BTreeMap<String, TopicConfig>;
 
+/// Followed by the ID of a consumer group: the name of its configs.
+pub const GROUP_CONFIG_PREFIX: &str = ".group/";
+
 /// The configs to change, with the tables of the same revision, and members that are no older.
 #[derive(Debug)]
 pub struct ConfigEdit<'a> {

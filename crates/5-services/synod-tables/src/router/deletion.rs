@@ -18,9 +18,10 @@ use super::lifecycle::MAX_CONCURRENT_ASSIGNMENTS;
 use super::records::{Records, Scope, TABLES_PER_EDIT};
 use super::transaction::ClosedTable;
 use crate::catalog::Catalog;
-use crate::deletion::{DeletedTable, TOO_MANY, deleted_name};
+use crate::deletion::{DeletedTable, MayPurge, TOO_MANY, deleted_name};
 use crate::error::{TableError, ensure};
 use crate::table::{Table, original_name};
+use crate::team::owner_of_table;
 
 type Result<T> = std::result::Result<T, TableError>;
 
@@ -342,7 +343,10 @@ impl Router {
     }
 
     /// As `purge`, with the name that each table had in the end.
-    async fn purge_named(&self, marks: &[DeletionMark]) -> Result<Vec<(String, DeletionMark)>> {
+    pub(super) async fn purge_named(
+        &self,
+        marks: &[DeletionMark],
+    ) -> Result<Vec<(String, DeletionMark)>> {
         let mut all = Vec::new();
         for some in marks.chunks(PURGES_PER_EDIT) {
             let found = {
@@ -364,9 +368,18 @@ impl Router {
         Ok(all)
     }
 
-    /// Purges deleted tables if, as far as this node knows, this many new partitions need their place.
-    pub(super) async fn make_room(&self, count: usize) -> Result<()> {
-        let marks = self.catalog_copy(Consistency::Serializable).await?.over_limits(count);
+    /// Makes room for new partitions of a table that a team, root or a node creates or splits. A team's table
+    /// takes only the place of that team's.
+    pub(super) async fn make_room_for(&self, table: &str, count: usize) -> Result<()> {
+        let team = self.catalog_copy(Consistency::Serializable).await?.records.team_of(table);
+        self.make_room(count, &|other| team.is_none() || owner_of_table(other) == team).await
+    }
+
+    /// Purges deleted tables if, as far as this node knows, this many new partitions need their place. Who
+    /// creates a topic calls it first, with the names that the client may delete.
+    pub async fn make_room(&self, count: usize, may_purge: MayPurge<'_>) -> Result<()> {
+        let marks =
+            self.catalog_copy(Consistency::Serializable).await?.over_limits(count, may_purge);
         let purged =
             Box::pin(self.purge_named(&marks)).await.map_err(TableError::into_retryable)?;
         for name in purged.iter().map(|(name, _)| original_name(name)) {

@@ -70,11 +70,11 @@ impl Router {
             let holder = records.catalog.table(name).ok().map(Table::id);
             let groups = groups_of(draft_with_id(&records.catalog, draft, id)?);
             match holder == current && groups.is_subset(&stopped) {
-                true => Ok(records.quotas.get(name).copied()),
+                true => Ok(()),
                 false => Err(TableError::Unavailable(format!("{name} has changed meanwhile"))),
             }
         };
-        let publish = |records: &mut Records, quota| records.publish(draft, quota);
+        let publish = |records: &mut Records, ()| records.publish(draft);
         let replaced = self.transfer_name(name, draft, current.is_some(), check, publish).await?;
         self.start_serving(name, replaced, "restored").await
     }

@@ -39,7 +39,7 @@ impl Router {
         let mut trial = self.read_tables(&names).await?.catalog;
         trial.tables.retain(|table| !table.is_deleted());
         trial.create(name, settings, &roster.members)?;
-        self.make_room(trial.table(name)?.partitions.len()).await?;
+        self.make_room_for(name, trial.table(name)?.partitions.len()).await?;
         let protocol = protocol.unwrap_or(roster.protocol);
         self.check_support(protocol, &roster).await?;
         // Should somebody have deleted the ledger, a new table must still not get an old one's groups.
@@ -72,6 +72,7 @@ impl Router {
         at: &Key,
         is_pinned: bool,
     ) -> Result<(), TableError> {
+        self.make_room_for(name, 1).await?;
         self.edit_tables(&[name], |some, _| some.catalog.split(name, at, is_pinned, &some.others))
             .await
     }

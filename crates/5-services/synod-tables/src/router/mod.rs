@@ -31,6 +31,8 @@ mod rows;
 mod scan;
 mod snapshots;
 mod surveys;
+mod team_usage;
+mod teams;
 mod topic_clients;
 mod topics;
 mod transaction;
@@ -50,10 +52,11 @@ use crate::deletion::DEFAULT_KEEP_DELETED;
 use crate::error::TableError;
 use crate::table::{Table, is_internal};
 pub use capture::{Capture, CapturedPartition, CatalogGroups, Section};
-pub use configs::{ConfigEdit, StoredConfigs};
+pub use configs::{ConfigEdit, GROUP_CONFIG_PREFIX, StoredConfigs};
 pub use repair::QuarantinedReplica;
 use retry::RetryContext;
 use scan::ScanKind;
+pub use team_usage::{FileSizes, TeamReport, TeamSurvey, TeamUsage};
 pub use topic_clients::TopicClients;
 pub use topics::{NewTopic, TopicCatalog, TopicChanges, TopicConfig};
 
@@ -67,6 +70,7 @@ pub struct Router {
     peer_reads: Option<peer_reads::PeerReads>,
     queues: Arc<queues::QueueCache>,
     quotas: Arc<quotas::QuotaCache>,
+    team_files: Arc<team_usage::TeamFiles>,
     transactions: Arc<transaction::TransactionCache>,
     topic_clients: Arc<OnceLock<Weak<dyn TopicClients>>>,
     pub(crate) keep_deleted: Duration,
@@ -102,6 +106,7 @@ impl Router {
             peer_reads: None,
             queues: Arc::default(),
             quotas: Arc::default(),
+            team_files: Arc::default(),
             transactions: Arc::default(),
             topic_clients: Arc::default(),
             keep_deleted: DEFAULT_KEEP_DELETED,
@@ -139,7 +144,9 @@ impl Router {
                 return Box::pin(self.call_snapshot(&table, call)).await;
             }
             Ask::Describe { table } => return Ok(Reply::Table(self.read_table(&table).await?.1)),
-            Ask::Overview => return Ok(Reply::Overview(self.collect_overview().await?.0)),
+            Ask::Overview | Ask::VisibleOverview => {
+                return Ok(Reply::Overview(self.collect_overview().await?.0));
+            }
             Ask::Quarantined => return self.list_quarantined().await.map(Reply::Quarantined),
             Ask::GiveUp { table, partition, dry_run } => {
                 let losses = Box::pin(self.give_up_partition(&table, partition as usize, dry_run));

@@ -21,7 +21,7 @@ use crate::queue_layout::{
     MoveToKeys, PartitionStorage, QueueLayout, QueueStorage, UNSETTLED_QUEUE_PREFIX, WAKE_KEY,
     queue_key,
 };
-use crate::table::{QUEUE_PREFIX, queue_table};
+use crate::table::queue_table;
 
 type Result<T> = std::result::Result<T, TableError>;
 
@@ -226,7 +226,7 @@ impl Router {
             layout.replace(&QueueStorage::Keys)
         } else {
             match self.start_new_queue(queue, &layout).await {
-                Err(TableError::Invalid(why)) => {
+                Err(TableError::Invalid(why) | TableError::QuotaExceeded(why)) => {
                     tracing::warn!("queue {queue} stores its tasks in the key-value store: {why}");
                     layout.replace(&QueueStorage::Keys)
                 }
@@ -247,14 +247,17 @@ impl Router {
     }
 
     async fn start_new_queue(&self, queue: &str, layout: &QueueLayout) -> Result<Change> {
-        let range = KeyRange::prefix(format!("{CATALOG_PREFIX}{QUEUE_PREFIX}"));
-        let request = RangeRequest { range, count_only: true, ..RangeRequest::default() };
-        let counted = Box::pin(self.kv.range(request, Consistency::Serializable)).await;
-        let (_, tables) = counted.map_err(|error| TableError::from(error).into_retryable())?;
-        let has_table = self.retry_context(&queue_table(queue)).table().await.is_ok();
-        ensure(has_table || tables.count < MAX_NEW_QUEUES, || {
-            format!("{MAX_NEW_QUEUES} queues have partitions already")
-        })?;
+        let fits = {
+            // A team's queues count towards its own limit on partitions.
+            let records = &self.catalog_copy(Consistency::Serializable).await?.records;
+            let queues = records.catalog.tables.iter().filter(|table| table.is_queue());
+            let shared = queues.filter(|table| records.team_of(&table.name).is_none());
+            let name = queue_table(queue);
+            records.team_of(&name).is_some()
+                || records.catalog.table(&name).is_ok()
+                || shared.count() < MAX_NEW_QUEUES
+        };
+        ensure(fits, || format!("{MAX_NEW_QUEUES} queues have partitions already"))?;
         self.start_queue(queue, layout, layout.partitioned().cloned().unwrap_or_default()).await
     }
 
@@ -347,7 +350,7 @@ pub(super) const TASK_KINDS: [&str; 5] = ["wait/", "later/", "ready/", "run/", "
 pub(super) const BEING_MOVED: &str = "the queue's tasks are being moved to the key-value store";
 pub(super) const CHANGED: &str = "the queue's settings were changed meanwhile";
 /// A program with a queue for each customer must not use up the partitions of the cluster.
-const MAX_NEW_QUEUES: i64 = 1_000;
+const MAX_NEW_QUEUES: usize = 1_000;
 const CREATION_TIMEOUT: Duration = Duration::from_secs(4);
 /// A transaction has 128 operations at most.
 const RANGES_PER_READ: usize = 100;

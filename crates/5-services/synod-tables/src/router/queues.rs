@@ -105,6 +105,9 @@ impl Router {
         if !self.confirm_format(FormatVersion::V6).await? {
             return Ok(Answer::Nothing);
         }
+        if !tasks.is_empty() {
+            self.check_queue_quota(queue, size_of_tasks(&tasks)).await?;
+        }
         let table = queue_table(queue);
         let (context, mut ids) = (self.retry_context(&table), Vec::new());
         for task in &tasks {
@@ -176,6 +179,9 @@ impl Router {
         }
         if let Finish { now_ms, .. } | Import { now_ms, .. } = &mut command {
             *now_ms = self.clock().wait().await?.as_millis() as u64;
+        }
+        if let Command::Submit { tasks, .. } | Command::SubmitIndexed { tasks, .. } = &command {
+            self.check_queue_quota(queue, size_of_tasks(tasks)).await?;
         }
         let adds_tasks = matches!(command, Command::Submit { .. } | Command::SubmitIndexed { .. });
         let call = LeaderCall::Write(command.to_bytes());
@@ -404,6 +410,10 @@ impl Router {
             }
         }
     }
+}
+
+fn size_of_tasks(tasks: &[QueuedTask]) -> u64 {
+    tasks.iter().map(|task| (task.id.len() + task.payload.len()) as u64).sum()
 }
 
 /// With the time, it gives concurrent reads different views, also through several routers.

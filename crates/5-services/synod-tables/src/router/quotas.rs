@@ -1,27 +1,29 @@
-//! Sets quotas, and enforces those of tables and topics on the node that receives a write.
+//! Sets quotas, and enforces those of tables, topics and teams on the node that receives a write.
 //!
 //! A table's size is the sum of what its partitions report. A node admits a fraction of the remaining
 //! quota, and then asks them again. So only writes that are in flight together can exceed a quota, and no
-//! write is rejected on an estimate.
+//! write is rejected on an estimate. A quota belongs to a name, whether or not anything has that name.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 use std::time::Duration;
 
-use synod_base::{GroupId, lock};
+use synod_base::{GroupId, NodeId, lock, teams};
 use synod_client::{Consistency, Kv};
 use synod_request::files::check_path;
-use synod_request::groups::PartitionKind;
+use synod_request::groups::Call;
 use synod_request::kv::{KeyRange, RangeRequest};
 use tokio::time::{Instant, timeout};
 
 use super::Router;
 use super::records::{QUOTA_PREFIX, Records};
-use crate::catalog::{Catalog, check_name};
+use super::team_usage::TeamSurvey;
+use crate::catalog::check_name;
 use crate::error::{TableError, ensure};
 use crate::overview::Overview;
-use crate::quota::QuotaTarget;
-use crate::table::Table;
+use crate::quota::{QuotaTarget, TEAM_QUOTA_PREFIX};
+use crate::table::{Scheme, Table};
+use crate::team::{TeamState, owner_of_table};
 
 #[derive(Debug, Default)]
 pub(super) struct QuotaCache {
@@ -54,8 +56,9 @@ impl Router {
         if bytes.is_some() {
             self.check_versions("cannot use quotas").await?;
         }
-        let edited = self.edit_records(|Records { catalog, quotas, .. }, _| {
-            check_target(catalog, target)?;
+        let edited = self.edit_records(|records, _| {
+            check_target(records, target)?;
+            let quotas = &mut records.quotas;
             match bytes {
                 Some(bytes) => quotas.insert(target.catalog_name(), bytes),
                 None => quotas.remove(&target.catalog_name()),
@@ -63,9 +66,17 @@ impl Router {
             ensure(quotas.len() <= MAX_QUOTAS, || format!("at most {MAX_QUOTAS} quotas can be set"))
         });
         edited.await?;
-        let _reading = self.quotas.reading.lock().await;
-        lock(&self.quotas.state).read_at = None;
+        self.on_quota_changed().await;
         Ok(())
+    }
+
+    /// Makes this node enforce the new limits from now on.
+    pub(super) async fn on_quota_changed(&self) {
+        {
+            let _reading = self.quotas.reading.lock().await;
+            lock(&self.quotas.state).read_at = None;
+        }
+        self.survey_sizes(u64::MAX).await;
     }
 
     /// All quotas in bytes, read linearizably.
@@ -93,30 +104,61 @@ impl Router {
         self.limit_of(&target.catalog_name()).await
     }
 
-    /// Fails with `QuotaExceeded` if the table may not grow by this much.
+    /// Fails with `QuotaExceeded` if the table or its team may not grow by this much.
     pub async fn check_quota(&self, table: &str, bytes: u64) -> Result<(), TableError> {
-        let Some(limit) = self.limit_of(table).await else { return Ok(()) };
+        self.admit(table, bytes, bytes).await?;
+        match owner_of_table(table) {
+            Some(team) => Box::pin(self.check_team_quota(team, bytes)).await,
+            None => Ok(()),
+        }
+    }
+
+    /// The same for data that is in no table of the team.
+    pub async fn check_team_quota(&self, team: &str, bytes: u64) -> Result<(), TableError> {
+        self.admit(&format!("{TEAM_QUOTA_PREFIX}{team}"), bytes, bytes).await
+    }
+
+    /// The same for data that will be checked again before it counts.
+    pub async fn check_team_room(&self, team: &str, bytes: u64) -> Result<(), TableError> {
+        self.admit(&format!("{TEAM_QUOTA_PREFIX}{team}"), bytes, 0).await
+    }
+
+    /// A queue has no quota of its own.
+    pub(super) async fn check_queue_quota(
+        &self,
+        queue: &str,
+        bytes: u64,
+    ) -> Result<(), TableError> {
+        match teams::owner(queue.as_bytes()) {
+            Some(team) => Box::pin(self.check_team_quota(team, bytes)).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Fails unless `bytes` fit into the quota with this catalog name. `charged` count until the next survey.
+    async fn admit(&self, name: &str, bytes: u64, charged: u64) -> Result<(), TableError> {
+        let Some(limit) = self.limit_of(name).await else { return Ok(()) };
         let outdated_survey = {
             let state = lock(&self.quotas.state);
-            let admitted = state.admitted.get(table).copied().unwrap_or(0);
-            // A table that is known to be full needs no survey for each rejected write.
+            let admitted = state.admitted.get(name).copied().unwrap_or(0);
+            // What is known to be full needs no survey for each rejected write.
             let is_safe = |used: &u64| {
                 (admitted == 0 && used + bytes > limit)
                     || admitted + bytes <= limit.saturating_sub(*used) / SHARES
             };
             let is_current =
-                is_recent(state.surveyed_at) && state.used.get(table).is_some_and(is_safe);
+                is_recent(state.surveyed_at) && state.used.get(name).is_some_and(is_safe);
             (!is_current).then_some(state.survey_count)
         };
         if let Some(count) = outdated_survey {
             Box::pin(self.survey_sizes(count)).await;
         }
         let mut state = lock(&self.quotas.state);
-        if state.used.get(table).copied().unwrap_or(0) + bytes > limit {
-            let target = QuotaTarget::from_catalog_name(table);
+        if state.used.get(name).copied().unwrap_or(0) + bytes > limit {
+            let target = QuotaTarget::from_catalog_name(name);
             return Err(TableError::QuotaExceeded(target.refusal(limit)));
         }
-        *state.admitted.entry(table.into()).or_default() += bytes;
+        *state.admitted.entry(name.into()).or_default() += charged;
         Ok(())
     }
 
@@ -152,24 +194,62 @@ impl Router {
         }
         let used = self.limited_sizes().await;
         let mut state = lock(&self.quotas.state);
-        (state.surveyed_at, state.survey_count) = (Some(Instant::now()), count + 1);
+        state.surveyed_at = Some(Instant::now());
+        state.survey_count += 1;
         if let Some(used) = used {
             state.used = used;
             state.admitted.clear();
         }
     }
 
-    /// The sizes of the tables that have a quota.
+    /// The sizes of the tables and teams that have a quota.
     async fn limited_sizes(&self) -> Option<BTreeMap<String, u64>> {
-        let limited = {
+        let (limited, has_teams) = {
             let copy = timeout(MAX_AGE, self.catalog_copy(Consistency::Serializable)).await;
             let Records { catalog, quotas, .. } = &copy.ok()?.ok()?.records;
-            Vec::from_iter(quotas.keys().filter_map(|name| catalog.table(name).ok()).cloned())
+            let of = |name: &String| (name.clone(), catalog.table(name).ok().cloned());
+            let has_teams = quotas.keys().any(|name| name.starts_with(TEAM_QUOTA_PREFIX));
+            (Vec::from_iter(quotas.keys().map(of)), has_teams)
         };
-        let groups = limited.iter().flat_map(|table| &table.partitions).map(|one| one.group);
-        let groups = Vec::from_iter(BTreeSet::from_iter(groups));
-        let sizes = group_sizes(&self.survey_groups(&groups).await.ok()?.0);
-        Some(limited.iter().map(|table| (table.name.clone(), table_size(table, &sizes))).collect())
+        let tables = limited.iter().filter_map(|(_, table)| table.as_ref());
+        let groups = tables.flat_map(|table| &table.partitions).map(|one| one.group);
+        let sizes = self.sizes_of(groups.collect()).await.ok()?;
+        let size_of = |table: Option<Table>| table.map_or(0, |table| table_size(&table, &sizes));
+        let mut used =
+            BTreeMap::from_iter(limited.into_iter().map(|(name, own)| (name, size_of(own))));
+        if has_teams {
+            for team in Box::pin(self.limit_team_keys()).await.ok()?.teams {
+                used.insert(format!("{TEAM_QUOTA_PREFIX}{}", team.name), team.usage.bytes());
+            }
+        }
+        Some(used)
+    }
+
+    /// Surveys the teams, and gives each one's keys what its other data leaves of its quota. A write of a key
+    /// does not pass the router, so each node repeats this while there are teams.
+    pub async fn limit_team_keys(&self) -> Result<TeamSurvey, TableError> {
+        let survey = self.survey_teams(Consistency::Serializable).await?;
+        let limits = survey.teams.iter().filter_map(|team| {
+            let other_bytes = team.usage.bytes() - team.usage.key_bytes;
+            Some((team.name.clone(), team.quota_bytes?.saturating_sub(other_bytes)))
+        });
+        match self.call(NodeId::NONE, Call::LimitTeamKeys(limits.collect())).await {
+            Ok(_) => Ok(survey),
+            Err(error) => {
+                Err(TableError::Unavailable(format!("cannot limit the keys of teams: {error}")))
+            }
+        }
+    }
+
+    /// Leaves out the groups of which no replica responds.
+    pub(super) async fn sizes_of(
+        &self,
+        groups: BTreeSet<GroupId>,
+    ) -> Result<BTreeMap<GroupId, u64>, TableError> {
+        if groups.is_empty() {
+            return Ok(BTreeMap::new());
+        }
+        Ok(group_sizes(&self.survey_groups(&Vec::from_iter(groups)).await?.0))
     }
 
     /// Writes to partitions must not wait for an election in the coordination group.
@@ -180,15 +260,25 @@ impl Router {
     }
 }
 
-fn check_target(catalog: &Catalog, target: &QuotaTarget) -> Result<(), TableError> {
+fn check_target(records: &Records, target: &QuotaTarget) -> Result<(), TableError> {
     match target {
-        QuotaTarget::Topic(_) => catalog.table(&target.catalog_name()).map(drop),
+        QuotaTarget::Topic(name) => {
+            let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+            ensure((1..=249).contains(&name.len()) && name.bytes().all(is_plain), || {
+                format!("{name:?} is not the name of a topic")
+            })
+        }
         QuotaTarget::Table(name) => {
             check_name("table", name)?;
-            ensure(catalog.table(name)?.kind() == PartitionKind::ROWS, || {
+            let is_redis = |table: &Table| matches!(table.settings.scheme, Scheme::Slots(_));
+            ensure(!records.catalog.table(name).is_ok_and(is_redis), || {
                 "Redis keys are limited with `CONFIG SET maxmemory`".into()
             })
         }
+        QuotaTarget::Team(name) => match records.teams.get(name) {
+            Some(team) if team.state != TeamState::Deleting => Ok(()),
+            _ => Err(TableError::NoSuchTable(name.clone())),
+        },
         QuotaTarget::Directory(name) => {
             ensure(check_path(name).is_ok() && !name.contains('/'), || {
                 format!("{name:?} is not the name of a top-level directory")
@@ -201,7 +291,7 @@ fn group_sizes(overview: &Overview) -> BTreeMap<GroupId, u64> {
     overview.group_statuses().into_iter().map(|(group, own)| (group, own.summary().bytes)).collect()
 }
 
-fn table_size(table: &Table, sizes: &BTreeMap<GroupId, u64>) -> u64 {
+pub(super) fn table_size(table: &Table, sizes: &BTreeMap<GroupId, u64>) -> u64 {
     table.partitions.iter().filter_map(|partition| sizes.get(&partition.group)).sum()
 }
 
@@ -209,10 +299,10 @@ fn is_recent(time: Option<Instant>) -> bool {
     time.is_some_and(|time| time.elapsed() < MAX_AGE)
 }
 
-const MAX_AGE: Duration = Duration::from_secs(1);
+pub(super) const MAX_AGE: Duration = Duration::from_secs(1);
 
 /// This many nodes can each use their share of the remaining quota at once.
 const SHARES: u64 = 8;
 
 /// Each node that receives writes reads all of them every second.
-const MAX_QUOTAS: usize = 4096;
+pub(super) const MAX_QUOTAS: usize = 4096;

@@ -51,6 +51,8 @@ pub(crate) struct Records {
     pub replaced: BTreeSet<GroupId>,
     /// The tables that are left out.
     pub others: Load,
+    /// Their partitions by owner, for the owners of the tables that are not left out.
+    pub other_partitions: BTreeMap<String, usize>,
 }
 
 /// The records that an edit reads and may change.
@@ -171,7 +173,6 @@ impl Records {
                 protocols.set(gone, ConsensusProtocol::Raft);
             }
             deletions.remove(&gone.name);
-            quotas.remove(&gone.name);
             configs.remove(&gone.name);
             kinds.0.remove(&gone.name);
             assignments.remove(&gone.name);
@@ -384,6 +385,7 @@ impl Router {
             let mut new = old.clone();
             let result = work(&mut new, &self.roster().await?.members)?;
             new.check_removals(&old)?;
+            new.check_teams(&old)?;
             // A full disk takes catalog updates, but no new partitions.
             if new.catalog.tables.len() > old.catalog.tables.len() && self.is_disk_full().await {
                 return Err(TableError::NoRoom);

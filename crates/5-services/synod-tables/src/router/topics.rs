@@ -199,13 +199,16 @@ impl Router {
         let (is_first, count) = {
             let catalog = &self.catalog_copy(Consistency::Linearizable).await?.records.catalog;
             let missing = topics.iter().filter(|(_, new)| catalog.table(&new.table).is_err());
-            let count = missing.map(|(_, new)| new.partitions as usize).sum();
+            // Any user may create topics and queues, so those do not take the place of others here.
+            let is_shared = |kind| ![PartitionKind::TOPIC, PartitionKind::TASKS].contains(&kind);
+            let shared = missing.filter(|(kind, _)| is_shared(*kind));
+            let count = shared.map(|(_, new)| new.partitions as usize).sum();
             (!catalog.tables.iter().any(Table::is_internal), count)
         };
         if is_first {
             self.meet_hosts(&view.members).await;
         }
-        self.make_room(count).await?;
+        self.make_room(count, &|_| true).await?;
         let names = Vec::from_iter(topics.iter().map(|(_, new)| new.table.as_str()));
         let edited = self.edit_known_tables(&names, |records, members| {
             let create = |&(kind, ref new): &(PartitionKind, NewTopic)| {
@@ -246,12 +249,10 @@ impl Router {
 
     /// Raises the number of partitions to `count`.
     pub async fn grow_topic(&self, table: &str, count: usize) -> Result<(), TableError> {
-        let known = self.read_tables(&[table]).await?;
-        self.make_room(count.saturating_sub(known.catalog.table(table)?.partitions.len())).await?;
         let grow = |Records { catalog, others, .. }: &mut Records, members: &[Member]| {
             catalog.grow(table, count, members, others)
         };
-        self.edit_known_tables(&[table], grow).await?;
+        self.edit_tables(&[table], grow).await?;
         // If this fails, the reconciler completes it.
         drop(self.finish(table).await);
         Ok(())

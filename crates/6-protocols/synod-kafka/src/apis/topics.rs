@@ -73,6 +73,10 @@ impl Session<'_> {
 
     /// Replaces the entries of those that fail.
     async fn create_valid(&self, results: &mut [Result<Creation, KafkaError>]) {
+        let count = results.iter().flatten().map(|own| own.new.partitions as usize).sum();
+        if let Err(error) = self.make_room(count).await {
+            results.iter_mut().filter(|own| own.is_ok()).for_each(|own| *own = Err(error.clone()));
+        }
         let placed = results.iter().flatten().filter(|own| own.assigned.is_empty());
         let placed = Vec::from_iter(placed.map(|own| (PartitionKind::TOPIC, own.new.clone())));
         let mut placed = self.broker.create(&placed).await.into_iter();
@@ -90,6 +94,16 @@ impl Session<'_> {
                 *result = Err(from_catalog_error(error));
             }
         }
+    }
+
+    /// At the cluster's limit, new partitions take the place of deleted topics that the client could delete
+    /// if they existed. Only a client who may change the cluster displaces tables.
+    async fn make_room(&self, count: usize) -> Result<(), KafkaError> {
+        let may_purge = |table: &str| match table.strip_prefix(TOPIC_PREFIX) {
+            Some(topic) => self.host.is_permitted(Resource::Topic, topic, Access::Delete),
+            None => self.host.is_permitted(Resource::Cluster, CLUSTER_NAME, Access::Alter),
+        };
+        Box::pin(self.broker.router.make_room(count, &may_purge)).await.map_err(from_catalog_error)
     }
 
     fn check_new(
@@ -160,6 +174,7 @@ impl Session<'_> {
         if validate_only {
             return Ok(());
         }
+        self.make_room(count - topic.partitions.len()).await?;
         let _changing = self.broker.catalog_change.lock().await;
         let grown = match assigned.is_empty() {
             true => self.broker.router.grow_topic(&topic.table, count).await,

@@ -137,5 +137,5 @@ impl Settings {
 
 // Names in `StoredConfigs`. No table's name starts with a dot.
 pub(crate) const CLUSTER_RECORD: &str = ".cluster";
-pub(crate) const GROUP_RECORD_PREFIX: &str = ".group/";
+pub(crate) const GROUP_RECORD_PREFIX: &str = synod_tables::GROUP_CONFIG_PREFIX;
 pub(super) const FLAGS_RECORD: &str = ".flags";

@@ -30,12 +30,14 @@ mod passwords;
 mod peer_exchange;
 mod quarantine;
 mod quotas;
+mod readable;
 mod reflection;
 pub(crate) mod released;
 mod security_warnings;
 pub(crate) mod services;
 mod slow_node;
 pub(crate) mod tables;
+mod teams;
 mod tls_keys;
 mod topic_metrics;
 mod topics;
@@ -69,6 +71,7 @@ pub const PROTOCOLS: &[Protocol] = &[
     voters::PROTOCOL,
     synod_files_server::PROTOCOL,
     quotas::PROTOCOL,
+    teams::PROTOCOL,
     passwords::PROTOCOL,
     etcd_move::PROTOCOL,
     audit::PROTOCOL,

@@ -1,5 +1,5 @@
-//! `/synod/v1/quotas`: a GET lists the sizes and quotas of topics, tables and top-level directories, and a
-//! POST sets or removes a quota.
+//! `/synod/v1/quotas`: a GET lists the sizes and quotas of topics, tables, top-level directories and teams,
+//! and a POST sets or removes a quota.
 
 use std::cmp::Reverse;
 use std::io;
@@ -10,12 +10,15 @@ use axum::http::StatusCode;
 use axum::routing::get;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use synod_client::{Consistency, NodeHandle};
 use synod_file_service::FileService;
+use synod_net::auth::AuthSnapshot;
 use synod_protocol::objects::ObjectError;
 use synod_protocol::{ApiGuard, Context, Protocol, Service, Sockets, json_response};
 use synod_state::auth::{Access, AuthQuestion, Permission};
 use synod_state::kv::KeyRange;
 use synod_tables::{QuotaTarget, Router, TableError};
+use tokio::sync::watch;
 
 pub(super) const PROTOCOL: Protocol = Protocol::new(start);
 
@@ -23,6 +26,8 @@ struct QuotaApi {
     guard: ApiGuard,
     router: Router,
     files: FileService,
+    node: NodeHandle,
+    users: watch::Receiver<AuthSnapshot>,
 }
 
 #[derive(Deserialize)]
@@ -41,11 +46,13 @@ enum Kind {
     Topic,
     Table,
     Directory,
+    Team,
 }
 
 fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
     let (router, files) = (context.tables.clone(), context.extensions().get()?);
-    let api = Arc::new(QuotaApi { guard: ApiGuard::new(context), router, files });
+    let (node, users) = (context.node.clone(), context.users.clone());
+    let api = Arc::new(QuotaApi { guard: ApiGuard::new(context), router, files, node, users });
     let list = |api: State<Arc<QuotaApi>>, request: Request| async move {
         json_response(api.list(request).await)
     };
@@ -58,17 +65,28 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
 
 impl QuotaApi {
     async fn list(&self, request: Request) -> Result<Value, ObjectError> {
+        let (who, _) = self.guard.identify(request).await?;
         let names = Permission { access: Access::Read, range: KeyRange::prefix("synod/") };
-        self.guard.admit(request, AuthQuestion::IsPermitted(names)).await?;
+        let admitted =
+            self.node.on_behalf_of(who.clone()).authorize(AuthQuestion::IsPermitted(names)).await;
+        let only_team = match admitted {
+            Ok(()) => None,
+            Err(refusal) => Some(self.users.borrow().team_of(&who).ok_or(refusal)?.to_owned()),
+        };
         let quotas = self.router.quotas().await.map_err(failed)?;
         let mut sizes = self.router.sizes().await.map_err(failed)?;
         let mut directories = Vec::new();
         for target in quotas.keys() {
+            sizes.entry(target.clone()).or_default();
             if let QuotaTarget::Directory(name) = target {
                 directories.push(name.clone());
-                sizes.insert(target.clone(), 0);
             }
         }
+        let teams =
+            self.router.survey_teams(Consistency::Serializable).await.map_err(failed)?.teams;
+        sizes.extend(
+            teams.into_iter().map(|team| (QuotaTarget::Team(team.name), team.usage.bytes())),
+        );
         let directories = self.files.directory_sizes(directories).await.map_err(|error| {
             let why = format!("cannot read the sizes of directories: {error}");
             ObjectError::new(StatusCode::SERVICE_UNAVAILABLE, why)
@@ -77,6 +95,7 @@ impl QuotaApi {
             directories.into_iter().map(|(name, bytes)| (QuotaTarget::Directory(name), bytes)),
         );
         let mut sizes = Vec::from_iter(sizes);
+        sizes.retain(|(target, _)| only_team.is_none() || target.owner() == only_team.as_deref());
         sizes.sort_by_key(|(_, bytes)| Reverse(*bytes));
         let usage = sizes.iter().map(|(target, bytes)| {
             let ((kind, name), quota) = (target.kind_and_name(), quotas.get(target));
@@ -93,6 +112,7 @@ impl QuotaApi {
             Kind::Topic => QuotaTarget::Topic(name),
             Kind::Table => QuotaTarget::Table(name),
             Kind::Directory => QuotaTarget::Directory(name.trim_matches('/').into()),
+            Kind::Team => QuotaTarget::Team(name),
         };
         match self.router.set_quota(&target, quota_bytes).await {
             Err(TableError::NoSuchTable(_)) => {

@@ -30,7 +30,7 @@ pub(super) use files::{
     input_ranges as file_input_ranges, is_file_url, local_maps, output_range as file_output_range,
 };
 pub use folder::{Folder, NewFile, open_bucket_folder};
-pub(super) use kv::{input_range, output_range};
+pub(super) use kv::{input_range, input_revision, output_range};
 pub use table::HeldSnapshot;
 pub(super) use table::{Renewal, permission_range as table_range, renew_snapshots};
 pub(super) use topic::permission_range as topic_range;

@@ -209,6 +209,7 @@ pub fn word(value: &impl ValueEnum) -> String {
 #[cfg(test)]
 mod tests {
     use clap::{Command, FromArgMatches};
+    use synod_base::teams::{KINDS, Storage};
 
     use super::*;
 
@@ -243,6 +244,21 @@ mod tests {
             assert_eq!(range(line), Ok(keys));
         }
         assert_eq!(range("directory synod://a/b/"), range("directory /a/b"));
+    }
+
+    #[test]
+    fn every_kind_of_right_has_a_row_in_the_table_of_teams_or_a_reason() {
+        for kind in Kind::value_variants() {
+            let storage = match kind {
+                // These stay with the operator.
+                Kind::Sql | Kind::GatewaySecret => continue,
+                // They are parts of the rights on directories and on keys.
+                Kind::NewFiles | Kind::ApplicationKeys => continue,
+                Kind::RedisKey => KINDS.iter().find(|row| row.storage == Storage::Redis),
+                _ => KINDS.iter().find(|row| row.is_granted && row.key_prefix == kind.key_prefix()),
+            };
+            assert!(storage.is_some(), "add {kind:?} to synod_base::teams::KINDS");
+        }
     }
 
     #[test]

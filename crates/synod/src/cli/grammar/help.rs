@@ -10,7 +10,7 @@ pub const GROUPS: [(&str, &str); 10] = [
     ("Coordination", "lock elect counters ids tasks work"),
     ("Service", "services gateway mesh xds"),
     ("MapReduce", "run pipeline streaming hadoop jobs worker"),
-    ("Access", "users roles auth access-keys certificates join-tokens"),
+    ("Access", "teams users roles auth access-keys certificates join-tokens"),
     (
         "Cluster",
         "status health doctor alerts members can-stop upgrade consensus quotas locate rebalance",

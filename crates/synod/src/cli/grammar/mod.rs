@@ -74,6 +74,7 @@ const COLLECTIONS: &[&str] = &[
     "snapshots",
     "tables",
     "tasks",
+    "teams",
     "topics",
     "users",
 ];

@@ -37,7 +37,7 @@ pub struct Locate {
 
 impl Locate {
     pub fn run(self) -> Outcome {
-        let overview = block_on(async { Ok(self.cluster.connect()?.overview().await?) })?;
+        let overview = block_on(async { Ok(self.cluster.connect()?.visible_overview().await?) })?;
         let (table, text) = match self.second {
             Some(key) => (Some(self.key), key),
             None => (self.table, self.key),

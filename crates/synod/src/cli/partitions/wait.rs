@@ -38,7 +38,7 @@ impl Wait {
             (usize::MAX, Instant::now(), String::new());
         loop {
             let counted_now = async {
-                let overview = remote.overview().await?;
+                let overview = remote.visible_overview().await?;
                 Ok((left(&overview).await?, overview))
             };
             let state = match counted_now.await {

@@ -6,12 +6,14 @@ use std::sync::Arc;
 
 use clap::Args;
 use serde_json::{Value, json};
+use synod::kv::KeyRange;
 use synod::registry::{Catalog, Instance, InstanceRecord, Registry, Status, View};
+use synod_registry::keys;
 
 use crate::cli::connect::Cluster;
 use crate::cli::failure::Failure;
 use crate::cli::signals::StopSignals;
-use crate::cli::{Outcome, output};
+use crate::cli::{Outcome, output, teams};
 
 #[derive(Args, Debug)]
 pub struct InstanceFilter {
@@ -61,11 +63,15 @@ impl InstanceFilter {
     }
 
     async fn view(&self) -> Result<View, Failure> {
-        let registry = Registry::new(&self.cluster.connect()?);
-        Ok(match &self.service {
-            Some(service) => registry.view_of(service).await?,
-            None => registry.view().await?,
-        })
+        let remote = self.cluster.connect()?;
+        if let Some(service) = &self.service {
+            return Ok(Registry::new(&remote).view_of(service).await?);
+        }
+        let prefix = match View::open(&remote, keys::all()).await {
+            Ok(view) => return Ok(view),
+            Err(error) => teams::own_prefix(&self.cluster, error).await?,
+        };
+        Ok(View::open(&remote, KeyRange::prefix(format!("{}{prefix}", keys::SERVICES))).await?)
     }
 
     fn of(&self, all: &Catalog) -> Instances {

@@ -48,7 +48,8 @@ impl List {
             return deleted::list(Kind::Table, &self.cluster, self.json).await;
         }
         let remote = self.cluster.connect()?;
-        let (overview, report) = (remote.overview().await?, consensus_report(&remote).await);
+        let (overview, report) =
+            (remote.visible_overview().await?, consensus_report(&remote).await);
         let (standings, mut out) = (overview.group_statuses(), std::io::stdout().lock());
         let mut lines = heading("TABLE BY PARTITIONS REPLICAS ROWS SIZE CONSENSUS");
         let tables = overview.catalog.tables.iter().filter(|table| !table.is_internal());
@@ -86,7 +87,8 @@ impl List {
 impl Show {
     pub async fn run(self) -> Outcome {
         let remote = self.named.cluster.connect()?;
-        let (overview, report) = (remote.overview().await?, consensus_report(&remote).await);
+        let (overview, report) =
+            (remote.visible_overview().await?, consensus_report(&remote).await);
         let table = overview.catalog.table(&self.named.table)?;
         let consensus = report.as_ref().and_then(|report| report.table(&table.name));
         let (standings, mut out) = (overview.group_statuses(), std::io::stdout().lock());

@@ -259,7 +259,7 @@ impl Coordinator {
             *still = (job_view.changed, now);
         }
         let limit = self.limits.stall * 2;
-        if now.saturating_sub(still.1) >= limit / 2 && !view.has_room_for(job_view) {
+        if now.saturating_sub(still.1) >= limit / 2 && !view.has_room_within_share(id, job_view) {
             // The job is queued behind others, which has no time limit. Its timeout starts when they
             // finish.
             still.1 = now;

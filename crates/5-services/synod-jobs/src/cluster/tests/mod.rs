@@ -12,6 +12,7 @@ mod publishing;
 mod queue;
 mod speculation;
 mod status;
+mod teams;
 mod winners;
 
 use super::change::Change;

@@ -164,6 +164,9 @@ impl Run<'_> {
         for (table, bytes) in added {
             router.check_quota(table, bytes).await?;
         }
+        for (queue, task) in &txn.tasks {
+            router.check_queue_quota(queue, task.body.payload.len() as u64).await?;
+        }
         for (row, _) in &messages {
             if !row.is_shared() {
                 router.record_outbox(row.table).await?;

@@ -62,6 +62,8 @@ pub struct CatalogSnapshot {
     /// The placeholder for a node that was removed while it still had instances.
     missing_node: InstanceRecord,
     datacenter: Datacenter,
+    /// Otherwise a node shows only with its instances, or to a client that names it.
+    lists_nodes: bool,
 }
 
 impl CatalogSnapshot {
@@ -97,7 +99,17 @@ impl CatalogSnapshot {
             own_node,
             missing_node,
             datacenter: agent.datacenter().clone(),
+            lists_nodes: true,
         }
+    }
+
+    /// Leaves out the services and nodes whose keys are not readable.
+    pub fn retain_readable(&mut self, is_readable: &dyn Fn(&KeyRange) -> bool) {
+        self.lists_nodes = is_readable(&keys::of_service(NODES));
+        self.services.retain(|service| {
+            let first = service.instances.values().next();
+            first.is_some_and(|record| is_readable(&keys::of_service(&record.instance.service)))
+        });
     }
 
     /// True only if nothing has changed except nodes that host none of these instances. May return false
@@ -126,7 +138,7 @@ impl CatalogSnapshot {
 
     pub(crate) fn nodes(&self) -> impl Iterator<Item = &InstanceRecord> {
         let others = self.nodes.instances.values().filter(|node| node.instance.id != AGENT);
-        [&self.own_node].into_iter().chain(others.map(Arc::as_ref))
+        [&self.own_node].into_iter().chain(others.map(Arc::as_ref)).filter(|_| self.lists_nodes)
     }
 
     pub(super) fn node(&self, name: &str) -> Option<&InstanceRecord> {

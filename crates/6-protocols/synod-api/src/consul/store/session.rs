@@ -58,6 +58,9 @@ pub struct Session {
     service_checks: Vec<ServiceCheck>,
     /// The resolved node and service checks.
     bound_to: Vec<CheckLocation>,
+    /// The team of its creator, whose members may use it. Teams exist only from format 6.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub team: Option<String>,
     #[serde(skip)]
     created: Revision,
 }
@@ -137,6 +140,12 @@ impl SessionDefinition {
 }
 
 impl Session {
+    /// Decodes one of the records in [`keys::sessions`](super::keys::sessions).
+    #[must_use]
+    pub fn decode(stored: &KeyValue) -> Option<Session> {
+        Session::read(std::str::from_utf8(stored.key.strip_prefix(SESSIONS)?).ok()?, stored)
+    }
+
     pub(super) fn read(id: &str, stored: &KeyValue) -> Option<Session> {
         let session = serde_json::from_slice(&stored.value).ok()?;
         Some(Session { id: id.to_owned(), created: stored.create_revision, ..session })

@@ -46,12 +46,19 @@ pub enum KvScope {
 }
 
 impl KvState {
-    /// The entries that a GET of this key returns.
-    pub fn find(&self, key: &Bytes, query: &Query) -> Result<Entries, ApiError> {
+    /// The entries that a GET of this key returns. A list has only those whose stored key `is_readable`.
+    pub fn find(
+        &self,
+        key: &Bytes,
+        query: &Query,
+        is_readable: Option<&dyn Fn(&[u8]) -> bool>,
+    ) -> Result<Entries, ApiError> {
+        let is_listed =
+            |name: &Bytes| is_readable.is_none_or(|check| check(&keys::key(VALUES, name)));
         let mut found = Entries::default();
         if query.has("keys") {
             let separator = query.text("separator").as_bytes();
-            for (name, _) in with_prefix(&self.values, key) {
+            for (name, _) in with_prefix(&self.values, key).filter(|(name, _)| is_listed(name)) {
                 let mut places = name[key.len()..].windows(separator.len().max(1));
                 let cut = places.position(|place| place == separator);
                 let end = cut.map_or(name.len(), |at| key.len() + at + separator.len());
@@ -60,7 +67,9 @@ impl KvState {
                 }
             }
         } else if query.has("recurse") {
-            self.tree(key).try_for_each(|entry| found.push(entry))?;
+            self.tree(key)
+                .filter(|entry| is_listed(&entry.key))
+                .try_for_each(|entry| found.push(entry))?;
         } else if let Some(entry) = self.entry(key) {
             found.push(entry)?;
         }

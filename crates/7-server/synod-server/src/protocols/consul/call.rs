@@ -23,10 +23,12 @@ use synod_state::kv::KeyRange;
 use tokio::time::timeout;
 
 use super::Consul;
+use crate::protocols::readable::Readable;
 
 pub(super) struct Call {
     /// On behalf of who asks.
     pub node: NodeHandle,
+    pub who: Identity,
     pub agent: Arc<Agent>,
     pub caller: Option<ClientIp>,
     pub uri: Uri,
@@ -68,7 +70,7 @@ impl Call {
         }
         let written = written.or_else(|| basic(&parts.headers));
         let who = consul.logins.who(&parts.extensions, written).await?;
-        let node = consul.kv.node().on_behalf_of(who);
+        let node = consul.kv.node().on_behalf_of(who.clone());
         let agent = consul.directory.agent(&node).await?;
         let limit_bytes = match endpoint {
             Endpoint::Kv(_) => MAX_VALUE_BYTES,
@@ -79,12 +81,29 @@ impl Call {
         let body = timeout(BODY_TIMEOUT, read_body(body, limit_bytes)).await;
         let body = body.map_err(|_| ApiError::new(408, "Timed out reading the request body"))??;
         let caller = parts.extensions.get().copied();
-        Ok(Call { node, agent, caller, uri: parts.uri, query, body })
+        Ok(Call { node, who, agent, caller, uri: parts.uri, query, body })
     }
 
     /// Refuses unless who asks may do this.
     pub(super) async fn may(&self, access: Access, range: KeyRange) -> Result<(), ApiError> {
         Ok(authorize(&self.node, Permission { access, range }).await?)
+    }
+}
+
+impl Consul {
+    /// The filter for a list of these keys; `None` if the caller may read all of them.
+    pub(super) async fn filter(
+        &self,
+        call: &Call,
+        list: KeyRange,
+    ) -> Result<Option<Readable>, ApiError> {
+        match call.may(Access::Read, list.clone()).await {
+            Ok(()) => Ok(None),
+            Err(refusal) if refusal.status == 403 => {
+                Readable::part_of(&list, &self.users.borrow(), &call.who).map(Some).ok_or(refusal)
+            }
+            Err(error) => Err(error),
+        }
     }
 }
 

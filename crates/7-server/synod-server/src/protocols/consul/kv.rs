@@ -25,14 +25,28 @@ impl Consul {
         {
             return Ok(redirect(&path, call.uri.query()));
         }
-        let freshness = self.wait_for_kv(call, &subject).await?;
+        let may_read = || async {
+            match subject {
+                KvScope::Prefix(_) => self.filter(call, subject.keys()).await,
+                _ => call.may(Access::Read, subject.keys()).await.map(|()| None),
+            }
+        };
+        let (freshness, filter) = self.wait_for_kv(call, &subject, may_read).await?;
         let index = self.kv_queries.index(&subject);
         let make = async {
             let query = call.query.clone();
-            let found = self.kv_state.read(|kv_state| kv_state.find(&key, &query))?;
+            let found = self.kv_state.read(|kv_state| match &filter {
+                Some(readable) => kv_state.find(&key, &query, Some(&|key| readable.has(key))),
+                None => kv_state.find(&key, &query, None),
+            })?;
             self.answers.make(found.bytes(), move || Ok(found.reply(&key, &query))).await
         };
-        Ok(self.read_response(self.answers.shared(call, index, make).await?, index, freshness))
+        let reply = if filter.is_some() {
+            make.await?
+        } else {
+            self.answers.shared(call, index, make).await?
+        };
+        Ok(self.read_response(reply, index, freshness))
     }
 
     /// Consul redirects `kv/a//b` to `kv/a/b`. Here a key can have either name, so a read is
@@ -96,17 +110,18 @@ impl Consul {
         Err(ApiError::new(429, "Too many concurrent updates to these keys; nothing was changed"))
     }
 
-    /// Returns when a read of this may be answered.
-    pub(super) async fn wait_for_kv(
+    /// Returns when a read of this may be answered, with the last result of `may_read`.
+    pub(super) async fn wait_for_kv<T, F: Future<Output = Result<T, ApiError>>>(
         &self,
         call: &Call,
         subject: &KvScope,
-    ) -> Result<Freshness, ApiError> {
+        may_read: impl Fn() -> F,
+    ) -> Result<(Freshness, T), ApiError> {
         let mode = call.query.consistency_mode()?;
         let freshness = self.catch_up_kv(mode).await?;
-        call.may(Access::Read, subject.keys()).await?;
+        let visible = may_read().await?;
         let Some(mut wait) = self.kv_queries.unless_new(subject, &call.query)? else {
-            return Ok(freshness);
+            return Ok((freshness, visible));
         };
         // Who watches its lock must hear of it when this node is cut off: the lock may be lost unseen.
         let has_changed = tokio::select! {
@@ -117,8 +132,7 @@ impl Consul {
             self.catch_up_kv(mode).await?;
         }
         // Rights may have ended meanwhile.
-        call.may(Access::Read, subject.keys()).await?;
-        Ok(freshness)
+        Ok((freshness, may_read().await?))
     }
 
     /// Brings this node's copy as far as is asked for.

@@ -12,6 +12,7 @@ use tokio::time::timeout;
 use super::call::Call;
 use super::{Consul, Freshness};
 use crate::protocols::directory::fallen_behind;
+use crate::protocols::readable::Readable;
 
 impl Consul {
     pub(super) async fn list(
@@ -22,7 +23,7 @@ impl Consul {
         let mode = call.query.consistency_mode()?;
         let mut freshness = self.catch_up_services(mode).await?;
         let part = self.directory.services.read(|catalog| listing.scope(catalog, &call.query))?;
-        call.may(Access::Read, part.keys()).await?;
+        let mut filter = self.filter_services(call, &part).await?;
         let behind = fallen_behind(&self.directory.router, &self.has_leader);
         let has_waited = tokio::select! {
             biased;
@@ -34,20 +35,38 @@ impl Consul {
                 freshness = self.catch_up_services(mode).await?;
             }
             // Rights may have ended meanwhile.
-            call.may(Access::Read, part.keys()).await?;
+            filter = self.filter_services(call, &part).await?;
         }
         let (index, hash) = (self.service_queries.index(&part), self.hash(call, &listing, &part));
         let make = async {
-            let (snapshot, query) =
+            let (mut snapshot, query) =
                 (self.directory.snapshot(&call.agent, &part), call.query.clone());
+            if let Some(readable) = &filter {
+                snapshot.retain_readable(&|keys| readable.covers(keys));
+            }
             // A filter may take long even to read.
             let rows = if query.has("filter") { usize::MAX } else { snapshot.size() };
             let bytes = rows.saturating_mul(ROW_BYTES);
             self.answers.make(bytes, move || listing.answer(&snapshot, &query)).await
         };
-        let reply = self.answers.shared(call, index, make).await?;
+        let reply = if filter.is_some() {
+            make.await?
+        } else {
+            self.answers.shared(call, index, make).await?
+        };
         let hash = hash.map(|hash| [("x-consul-contenthash", hash)]);
         Ok((hash, self.read_response(reply, index, freshness)).into_response())
+    }
+
+    async fn filter_services(
+        &self,
+        call: &Call,
+        part: &CatalogScope,
+    ) -> Result<Option<Readable>, ApiError> {
+        match part {
+            CatalogScope::Names | CatalogScope::All => self.filter(call, part.keys()).await,
+            _ => call.may(Access::Read, part.keys()).await.map(|()| None),
+        }
     }
 
     /// Brings this node's copy as far as is asked for.

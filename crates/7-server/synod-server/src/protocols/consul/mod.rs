@@ -29,8 +29,8 @@ use synod_api::consul::{ApiError, Endpoint, Reply, clean_path};
 use synod_base::{Revision, lock};
 use synod_client::Embedded;
 use synod_client::mirror::Mirror;
-use synod_net::auth::Passwords;
 use synod_net::auth::logins::Logins;
+use synod_net::auth::{AuthSnapshot, Passwords};
 use synod_net::port::PortOptions;
 use synod_net::preconditions;
 use synod_net::response::respond;
@@ -74,6 +74,7 @@ fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Service> {
         checks: Mutex::default(),
         logins: Logins::new(context.passwords.clone()),
         passwords: context.passwords.clone(),
+        users: context.users.clone(),
         leader_lost_at: Mutex::default(),
         may_run_programs: context.check_commands,
         kv,
@@ -116,6 +117,7 @@ struct Consul {
     checks: Mutex<CheckFinder>,
     logins: Logins,
     passwords: Arc<Passwords>,
+    users: watch::Receiver<AuthSnapshot>,
     has_leader: watch::Receiver<bool>,
     /// `None` while there is one.
     leader_lost_at: Mutex<Option<Instant>>,

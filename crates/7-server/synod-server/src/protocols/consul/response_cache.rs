@@ -13,7 +13,7 @@ use super::call::Call;
 
 type Answer = Result<Reply, ApiError>;
 
-/// No answer depends on who asks; whether that one may have it is found out before.
+/// It has only answers that are the same for all who may see them, so no filtered lists.
 pub(super) struct ResponseCache {
     kept: Mutex<Entries>,
     /// One at a time: the store needs the other threads.

@@ -29,17 +29,23 @@ impl Consul {
         call: &Call,
         what: SessionCall,
     ) -> Result<Response, ApiError> {
+        let mut limited_to = None;
         if !matches!(what, SessionCall::Info(_) | SessionCall::List(_)) {
             self.catch_up_kv(ConsistencyMode::Consistent).await?;
-            call.may(Access::Write, keys::sessions()).await?;
+            limited_to = self.limit_sessions(call, Access::Write).await?;
         }
+        let find = |id: &str| {
+            let found = self.kv_state.read(|kv_state| kv_state.session(id));
+            found.filter(|(session, _)| is_within(&limited_to, session))
+        };
         match what {
             SessionCall::Create => {
-                self.create(decode_ignoring_unknown(&call.body)?).await.map(to_response)
+                let team = self.users.borrow().team_of(&call.who).map(String::from);
+                self.create(decode_ignoring_unknown(&call.body)?, team).await.map(to_response)
             }
-            SessionCall::Renew(id) => self.renew(&id).await.map(to_response),
+            SessionCall::Renew(id) => self.renew(&id, find(&id)).await.map(to_response),
             SessionCall::Destroy(id) => {
-                if let Some((session, _)) = self.kv_state.read(|kv_state| kv_state.session(&id)) {
+                if let Some((session, _)) = find(&id) {
                     self.end(&session).await?;
                 }
                 Ok(to_response(Reply::json(&true)))
@@ -54,20 +60,37 @@ impl Consul {
         }
     }
 
+    /// The team to whose sessions the caller is limited; `None` if it has this access to all of them.
+    async fn limit_sessions(
+        &self,
+        call: &Call,
+        access: Access,
+    ) -> Result<Option<String>, ApiError> {
+        let Err(refusal) = call.may(access, keys::sessions()).await else { return Ok(None) };
+        let team = self.users.borrow().team_of(&call.who).map(String::from);
+        if team.is_some() && refusal.status == 403 { Ok(team) } else { Err(refusal) }
+    }
+
     async fn show(
         &self,
         call: &Call,
         choose: impl FnOnce(&KvState) -> Vec<Arc<Session>>,
     ) -> Result<Response, ApiError> {
-        let freshness = self.wait_for_kv(call, &KvScope::Sessions).await?;
-        let (index, chosen) =
+        let may_read = || self.limit_sessions(call, Access::Read);
+        let (freshness, limited_to) = self.wait_for_kv(call, &KvScope::Sessions, may_read).await?;
+        let (index, mut chosen) =
             (self.kv_queries.index(&KvScope::Sessions), self.kv_state.read(choose));
+        chosen.retain(|session| is_within(&limited_to, session));
         let bytes = chosen.len() * SESSION_BYTES;
         let make = move || Ok(Reply::json(&Vec::from_iter(chosen.iter().map(|one| one.to_json()))));
         Ok(self.read_response(self.answers.make(bytes, make).await?, index, freshness))
     }
 
-    async fn create(&self, definition: SessionDefinition) -> Result<Reply, ApiError> {
+    async fn create(
+        &self,
+        definition: SessionDefinition,
+        team: Option<String>,
+    ) -> Result<Reply, ApiError> {
         self.catch_up_services(ConsistencyMode::Consistent).await?;
         let bits = generate(&SystemRandom::new());
         let bits = bits.map_err(|_| {
@@ -75,14 +98,19 @@ impl Consul {
         })?;
         let id = uuid(u128::from_be_bytes(bits.expose()));
         let define = |all: &Catalog| definition.session(id, all, &mut lock(&self.checks));
-        let session = self.directory.services.read(define)?;
+        let mut session = self.directory.services.read(define)?;
+        session.team = team;
         let lease = self.lease(session.lease_seconds()).await?;
         self.kv.txn(session.create_txn(lease.unwrap_or(LeaseId::NONE))).await?;
         Ok(Reply::json(&json!({ "ID": session.id })))
     }
 
-    async fn renew(&self, id: &str) -> Result<Reply, ApiError> {
-        if let Some((session, lease)) = self.kv_state.read(|kv_state| kv_state.session(id))
+    async fn renew(
+        &self,
+        id: &str,
+        found: Option<(Arc<Session>, LeaseId)>,
+    ) -> Result<Reply, ApiError> {
+        if let Some((session, lease)) = found
             && (lease == LeaseId::NONE || self.kv.lease_keep_alive(lease).await?.1 > 0)
         {
             return Ok(Reply::json(&[session.to_json()]));
@@ -153,6 +181,10 @@ impl Consul {
         let endings: Vec<_> = lost.into_iter().map(|session| self.end(session)).collect();
         join_all(endings).await.into_iter().collect()
     }
+}
+
+fn is_within(limited_to: &Option<String>, session: &Session) -> bool {
+    limited_to.is_none() || session.team == *limited_to
 }
 
 /// The first that have ended, or must.

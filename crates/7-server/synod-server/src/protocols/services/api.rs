@@ -10,11 +10,16 @@ use axum::routing::{get, post, put};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use synod_base::LeaseId;
-use synod_client::Advice;
+use synod_client::{Advice, Embedded};
+use synod_net::auth::AuthSnapshot;
 use synod_protocol::Context;
-use synod_registry::{Instance, InstanceRecord, Registry, RegistryError};
+use synod_registry::{Instance, InstanceRecord, Registry, RegistryError, keys};
+use tokio::sync::watch;
 
-use crate::protocols::http_api::{Answer, ApiError, ApiRequest, Callers, Lease, Seconds, done};
+use crate::protocols::http_api::{
+    Answer, ApiError, ApiRequest, Call, Callers, Lease, Seconds, done,
+};
+use crate::protocols::readable::Readable;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -38,6 +43,8 @@ struct Drain {
 }
 
 pub(super) fn routes(context: &Context) -> Router {
+    let (kv, users) = (Embedded::new(context.node.clone()), context.users.clone());
+    let list = move |ApiRequest(call, _): ApiRequest| list(call, kv.clone(), users.clone());
     let routes = Router::new()
         .route("/synod/v1/services", get(list))
         .route("/synod/v1/services/{service}", get(instances))
@@ -47,9 +54,14 @@ pub(super) fn routes(context: &Context) -> Router {
     context.apis.count_http("coordination", routes, |request: &Request| request.method() == "POST")
 }
 
-async fn list(ApiRequest(call, _): ApiRequest) -> Answer {
-    let view = Registry::new(&call.kv).view().await?;
-    let names = view.read(|all| Vec::from_iter(all.services().keys().cloned()));
+/// `kv` has the node's rights.
+async fn list(call: Call, kv: Embedded, users: watch::Receiver<AuthSnapshot>) -> Answer {
+    let readable = Readable::part_of(&keys::all(), &users.borrow(), &call.who);
+    let view = Registry::new(if readable.is_some() { &kv } else { &call.kv }).view().await?;
+    let mut names = view.read(|all| Vec::from_iter(all.services().keys().cloned()));
+    // The read has brought this node's users up to date.
+    let readable = Readable::part_of(&keys::all(), &users.borrow(), &call.who);
+    names.retain(|name| readable.as_ref().is_some_and(|own| own.covers(&keys::of_service(name))));
     Ok(call.respond(&json!({ "services": names })))
 }
 

@@ -14,7 +14,7 @@ use synod_base::Wire;
 use synod_net::grpc_frames::{read_message, respond_with};
 use synod_net::response::text;
 use synod_node::RequestError;
-use synod_tables::{Ask, MAX_ASK_BYTES, Reply, TableError, Tables};
+use synod_tables::{Ask, MAX_ASK_BYTES, Reply, TableError};
 use tonic::Status;
 
 use super::{TableApi, permissions};
@@ -45,9 +45,9 @@ async fn ask(
             return Ok(Err(invalid));
         }
     } else if !api.may_restore_topic(who.as_ref(), &ask) {
-        permissions::check(&api.node, who.as_ref(), &ask).await?;
+        api.authorize(who.as_ref(), &ask).await?;
     }
-    Ok(api.router.ask(ask).await)
+    Ok(api.ask_as(who.as_ref(), ask).await)
 }
 
 fn to_response(result: &Result<Reply, TableError>) -> Response {

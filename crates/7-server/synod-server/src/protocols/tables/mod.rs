@@ -8,6 +8,7 @@ pub(crate) mod healing;
 mod http;
 mod metered;
 pub(super) mod permissions;
+mod teams;
 
 use std::io;
 use std::sync::Arc;

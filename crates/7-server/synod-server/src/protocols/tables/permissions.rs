@@ -48,7 +48,7 @@ pub(crate) async fn check(
         Ask::Snapshot { table, .. }
         | Ask::ScanReverse { table, .. }
         | Ask::ScanWithDeadlines { table, .. } => on_rows(table, Access::Read),
-        Ask::Overview | Ask::Quarantined | Ask::Consensus => {
+        Ask::Overview | Ask::VisibleOverview | Ask::Quarantined | Ask::Consensus => {
             let range = KeyRange::prefix(CATALOG_PREFIX);
             AuthQuestion::IsPermitted(Permission { access: Access::Read, range })
         }

@@ -27,7 +27,7 @@ use tokio::runtime::Handle;
 
 use crate::retry::{RETRY_TIMEOUT, is_transient, retry_while};
 use name::KeysName;
-pub(crate) use name::{SCHEME, input_range, output_range};
+pub(crate) use name::{SCHEME, input_range, input_revision, output_range};
 
 /// The key ranges that one job reads.
 pub(crate) struct KeyRanges<K: Kv> {

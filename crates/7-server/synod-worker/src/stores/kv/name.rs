@@ -104,6 +104,12 @@ pub(crate) fn input_range(input: &Path) -> Option<KeyRange> {
     KeysName::parse(input).ok().map(|name| name.range)
 }
 
+/// The first key of an input that names a revision, and that revision.
+pub(crate) fn input_revision(input: &Path) -> Option<(Bytes, Revision)> {
+    let KeysName { range, revision } = KeysName::parse(input).ok()?;
+    Some((range.key, revision?))
+}
+
 /// The keys that a job may write for an output; `None` if the output is not a valid key prefix.
 pub(crate) fn output_range(output: &Path) -> Option<KeyRange> {
     KeysName::output_prefix(output).ok().map(KeyRange::prefix)

@@ -4,7 +4,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use synod_node::{Request, Response};
 use synod_tables::{
-    Ask, ConsensusProtocol, Key, Overview, Scheme, Settings, Splitting, Table, TableChange,
+    Ask, ConsensusProtocol, Key, Overview, Reply, Scheme, Settings, Splitting, Table, TableChange,
     TableProtocols, Tables,
 };
 
@@ -70,7 +70,9 @@ impl Wanted {
 }
 
 pub(super) async fn list(ParsedRequest(call, _): ParsedRequest) -> Answer {
-    let overview = call.allowed(&Ask::Overview).await?.overview().await?;
+    let Reply::Overview(overview) = call.ask(Ask::VisibleOverview).await? else {
+        unreachable!("the router answers with an overview");
+    };
     let protocols = protocols(&call).await;
     let tables = overview.catalog.tables.iter().filter(|table| !table.is_internal());
     let tables = tables.map(|table| outline(table, protocols.as_ref()));

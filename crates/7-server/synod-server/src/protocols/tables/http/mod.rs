@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 use synod_api::etcd::service::Sender;
 use synod_net::auth::logins::basic;
 use synod_node::Identity;
-use synod_tables::{Ask, Key, Reply, Tables};
+use synod_tables::{Ask, Key, Reply};
 
 use super::{TableApi, permissions};
 use crate::protocols::http_api::{Answer, ApiError, Format, Traceparent, read_body, to_response};
@@ -83,12 +83,13 @@ impl<B: DeserializeOwned> FromRequest<Arc<TableApi>> for ParsedRequest<B> {
 impl Call {
     /// The tables, if the caller may ask this of them.
     async fn allowed(&self, ask: &Ask) -> Result<&super::MeteredRouter, ApiError> {
-        permissions::check(&self.api.node, self.who.as_ref(), ask).await?;
+        self.api.authorize(self.who.as_ref(), ask).await?;
         Ok(&self.api.router)
     }
 
     async fn ask(&self, ask: Ask) -> Result<Reply, ApiError> {
-        Ok(self.allowed(&ask).await?.ask(ask).await?)
+        self.allowed(&ask).await?;
+        Ok(self.api.ask_as(self.who.as_ref(), ask).await?)
     }
 }
 

@@ -129,13 +129,14 @@ pub(super) async fn transact(ParsedRequest(call, mut body): ParsedRequest<Body>)
         Vec::from_iter((0..body.write.len()).filter(|at| body.write[*at].add.is_some()));
     let has_request_id = body.request_id.is_some() || body.retry_id.is_some();
     let (table, has_cancellations) = (body.table.clone(), !body.cancel.is_empty());
-    let txn = body.into_transaction(call.trace.as_ref())?;
+    let mut txn = body.into_transaction(call.trace.as_ref())?;
     let has_rows = txn.read_tables().chain(txn.written_tables()).next().is_some();
     if let Some(table) = table.filter(|_| !has_rows) {
         // Even without steps, the table must exist and be readable.
         call.ask(Ask::Txn { table, txn: Txn::default() }).await?;
     }
     call.api.authorize_transaction(call.who.as_ref(), &txn).await??;
+    call.api.scope_request_ids(call.who.as_ref(), &mut txn).await?;
     let has_named_tasks = txn.has_named_tasks();
     let result = call.api.router.commit_transaction(txn).await?;
     let values = result.values.iter().map(|value| value.as_deref().map(encode_value));

@@ -1,0 +1,224 @@
+//! Measures what each team stores, and purges the deleted tables for which its limits have no room.
+//!
+//! A deletion frees a team's quota at once. The table is then kept only while it fits beside the rest.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, OnceLock, Weak};
+
+use futures_util::future::{BoxFuture, join};
+use synod_base::{NodeId, Wire, lock};
+use synod_client::Consistency;
+use synod_request::groups::{Call, DeletionMark, Outcome};
+use tokio::time::timeout;
+
+use super::Router;
+use super::quotas::{MAX_AGE, table_size};
+use crate::error::TableError;
+use crate::quota::QuotaTarget;
+use crate::table::{Scheme, Table, original_name};
+use crate::team::Team;
+
+/// Knows the sizes of files, which are in tables that all teams share.
+pub trait FileSizes: Send + Sync {
+    /// In bytes, for each team.
+    fn of_teams(&self, teams: Vec<String>) -> BoxFuture<'_, Result<Vec<u64>, String>>;
+}
+
+#[derive(Debug, Default)]
+pub(super) struct TeamFiles {
+    source: OnceLock<Weak<dyn FileSizes>>,
+    /// By the team's ID. Writes to tables do not depend on the index of files being available.
+    last_known: Mutex<BTreeMap<u32, u64>>,
+}
+
+/// All teams, by name.
+#[derive(Clone, Debug, Default)]
+pub struct TeamSurvey {
+    pub teams: Vec<TeamReport>,
+    /// Why the sizes of files are the last known ones.
+    pub file_error: Option<String>,
+}
+
+/// A team with its limits and its usage.
+#[derive(Clone, Debug)]
+pub struct TeamReport {
+    pub name: String,
+    pub team: Team,
+    pub quota_bytes: Option<u64>,
+    pub usage: TeamUsage,
+    /// Its deleted tables that may be purged, newest first, each with its partitions and bytes.
+    deleted: Vec<(DeletionMark, usize, u64)>,
+}
+
+/// The sizes are those of one replica. Deleted tables do not count.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct TeamUsage {
+    pub partitions: usize,
+    pub key_bytes: u64,
+    pub table_bytes: u64,
+    pub topic_bytes: u64,
+    pub queue_bytes: u64,
+    pub redis_bytes: u64,
+    pub file_bytes: u64,
+}
+
+impl TeamUsage {
+    /// Each size with its kind.
+    #[must_use]
+    pub fn by_kind(&self) -> [(&'static str, u64); 6] {
+        [
+            ("keys", self.key_bytes),
+            ("tables", self.table_bytes),
+            ("topics", self.topic_bytes),
+            ("queues", self.queue_bytes),
+            ("redis", self.redis_bytes),
+            ("files", self.file_bytes),
+        ]
+    }
+
+    /// What the quota counts.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        self.by_kind().iter().map(|(_, bytes)| bytes).sum()
+    }
+
+    fn add(&mut self, table: &Table, bytes: u64) {
+        self.partitions += table.all_partitions().count();
+        *match table.settings.scheme {
+            Scheme::Slots(_) => &mut self.redis_bytes,
+            _ if table.is_topic() => &mut self.topic_bytes,
+            _ if table.is_queue() => &mut self.queue_bytes,
+            _ => &mut self.table_bytes,
+        } += bytes;
+    }
+}
+
+impl TeamReport {
+    /// The deleted tables that do not fit into its limits, beside its data and those deleted later.
+    fn surplus(&self) -> impl Iterator<Item = DeletionMark> {
+        let (mut partitions, mut bytes) = (self.usage.partitions, self.usage.bytes());
+        self.deleted.iter().filter_map(move |&(mark, own_partitions, own_bytes)| {
+            let fits = partitions + own_partitions <= self.team.max_partitions as usize
+                && self
+                    .quota_bytes
+                    .is_none_or(|quota| own_bytes == 0 || bytes + own_bytes <= quota);
+            if fits {
+                (partitions, bytes) = (partitions + own_partitions, bytes + own_bytes);
+            }
+            (!fits).then_some(mark)
+        })
+    }
+}
+
+#[doc(hidden)]
+impl Router {
+    /// It applies to all clones. Only the first call has an effect.
+    pub fn set_file_sizes(&self, source: Weak<dyn FileSizes>) {
+        self.team_files.source.get_or_init(|| source);
+    }
+
+    /// The consistency is that of the catalog.
+    pub async fn survey_teams(&self, consistency: Consistency) -> Result<TeamSurvey, TableError> {
+        let (mut teams, mut tables) = (BTreeMap::new(), Vec::new());
+        {
+            let records = &self.catalog_copy(consistency).await?.records;
+            for (name, team) in &records.teams {
+                let quota = records.quotas.get(&QuotaTarget::Team(name.clone()).catalog_name());
+                let (usage, deleted) = Default::default();
+                let report = TeamReport {
+                    name: name.clone(),
+                    team: *team,
+                    quota_bytes: quota.copied(),
+                    usage,
+                    deleted,
+                };
+                teams.insert(name.clone(), report);
+            }
+            let live = records.catalog.tables.iter().filter(|table| !table.is_deleted());
+            let deleted =
+                records.expendable().into_iter().rev().map(|(table, own)| (table, Some(own.mark)));
+            for (table, mark) in live.map(|table| (table, None)).chain(deleted) {
+                tables.extend(
+                    records.team_of(&table.name).map(|team| (team.to_owned(), table.clone(), mark)),
+                );
+            }
+        }
+        let groups = tables.iter().flat_map(|(_, table, _)| &table.partitions).map(|one| one.group);
+        let names = Vec::from_iter(teams.keys().cloned());
+        let (sizes, file_sizes) =
+            join(self.sizes_of(groups.collect()), self.file_sizes(names.clone())).await;
+        let (sizes, key_sizes) = (sizes?, self.key_sizes(names).await?);
+        for (team, table, mark) in tables {
+            let report = teams.get_mut(&team).expect("the table was selected for its team");
+            let bytes = table_size(&table, &sizes);
+            match mark {
+                Some(mark) => report.deleted.push((mark, table.all_partitions().count(), bytes)),
+                None => report.usage.add(&table, bytes),
+            }
+        }
+        let mut known = lock(&self.team_files.last_known);
+        let file_error = file_sizes
+            .map(|sizes| *known = teams.values().map(|own| own.team.id).zip(sizes).collect())
+            .err();
+        for (report, key_bytes) in teams.values_mut().zip(key_sizes) {
+            report.usage.key_bytes = key_bytes;
+            report.usage.file_bytes = known.get(&report.team.id).copied().unwrap_or(0);
+        }
+        Ok(TeamSurvey { teams: teams.into_values().collect(), file_error })
+    }
+
+    /// Purges the deleted tables that exceed their team's limits.
+    pub async fn purge_beyond_limits(&self, survey: &TeamSurvey) -> Result<(), TableError> {
+        let marks = Vec::from_iter(survey.teams.iter().flat_map(TeamReport::surplus));
+        for (name, _) in self.purge_named(&marks).await? {
+            let name = original_name(&name);
+            tracing::warn!(
+                "purged the deleted table {name} early, because its team needs the room"
+            );
+        }
+        Ok(())
+    }
+
+    async fn file_sizes(&self, teams: Vec<String>) -> Result<Vec<u64>, String> {
+        let source = self.team_files.source.get().and_then(Weak::upgrade);
+        let Some(source) = source.filter(|_| !teams.is_empty()) else { return Ok(Vec::new()) };
+        let sizes = timeout(MAX_AGE, source.of_teams(teams)).await;
+        sizes.unwrap_or_else(|_| Err("the index of files does not respond".into()))
+    }
+
+    async fn key_sizes(&self, teams: Vec<String>) -> Result<Vec<u64>, TableError> {
+        match self.call(NodeId::NONE, Call::TeamKeyBytes(teams)).await {
+            Ok(Outcome::Answer(answer)) => {
+                Wire::from_bytes(answer).or(Err(TableError::unexpected()))
+            }
+            Ok(_) => Err(TableError::unexpected()),
+            Err(error) => Err(TableError::Unavailable(format!("cannot count the keys: {error}"))),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::team::TeamState;
+
+    #[test]
+    fn deleted_tables_are_kept_newest_first_as_far_as_they_fit_beside_the_data() {
+        let mark = |number| DeletionMark { number, is_deleted: true };
+        let surplus = |max_partitions, quota_bytes| {
+            let report = TeamReport {
+                name: "shop".into(),
+                team: Team { id: 1, max_partitions, state: TeamState::Active },
+                quota_bytes,
+                usage: TeamUsage { partitions: 2, file_bytes: 100, ..TeamUsage::default() },
+                deleted: vec![(mark(3), 1, 50), (mark(2), 4, 10), (mark(1), 1, 10)],
+            };
+            Vec::from_iter(report.surplus().map(|mark| mark.number))
+        };
+        assert_eq!(surplus(8, Some(170)), [0; 0]);
+        assert_eq!(surplus(7, None), [1]);
+        assert_eq!(surplus(6, None), [2]);
+        assert_eq!(surplus(8, Some(149)), [3]);
+        assert_eq!(surplus(8, Some(99)), [3, 2, 1]);
+    }
+}

@@ -1,0 +1,201 @@
+//! Finds and deletes the objects of a team, kind by kind.
+//!
+//! Every step may be repeated on any node. A node that was paused must not delete what a later team with the
+//! same name has stored. So a deletion either is conditional on the team's record, or names objects that were
+//! listed before the record was found unchanged.
+
+use std::fmt::Display;
+
+use synod_api::consul::store::{Session, keys};
+use synod_base::Revision;
+use synod_base::teams::{self, KINDS, Kind, Storage};
+use synod_client::{Consistency, Kv};
+use synod_files::objects::DRAFT_PREFIX;
+use synod_files::{FileError, FileInfo, List};
+use synod_state::kv::{Change, KeyRange, KeyValue, RangeRequest};
+use synod_tables::{TEAM_PREFIX, TeamState};
+
+use super::Teams;
+
+/// A team in the state `Deleting`, whose record does not change any more.
+pub(super) struct Deletion<'a> {
+    teams: &'a Teams,
+    name: &'a str,
+    id: u32,
+    revision: Revision,
+}
+
+impl Teams {
+    /// Describes an object with the team's prefix, if there is one. The catalog checks its own records.
+    pub(super) async fn any_object(&self, team: &str) -> Result<Option<String>, String> {
+        for kind in KINDS {
+            if let Some(first) = self.read(KeyRange::prefix(kind.keys_of(team)), 1).await?.first() {
+                return Ok(Some(format!("the key {}", first.key.escape_ascii())));
+            }
+            let found = match kind.storage {
+                Storage::OnlyKeys | Storage::Table(_) | Storage::Redis => None,
+                Storage::Coordinator => {
+                    let ids =
+                        self.broker.ids_of_team(team).await.map_err(|code| failed(kind, code))?;
+                    let groups = ids.groups.iter().map(|id| format!("the consumer group {id}"));
+                    groups
+                        .chain(ids.txns.iter().map(|id| format!("the transactional ID {id}")))
+                        .next()
+                }
+                Storage::Files => self.any_file(team).await.map_err(|error| failed(kind, error))?,
+                Storage::ConsulSessions => self
+                    .sessions(team)
+                    .await?
+                    .first()
+                    .map(|own| format!("the Consul session {}", own.id)),
+            };
+            if found.is_some() {
+                return Ok(found);
+            }
+        }
+        Ok(None)
+    }
+
+    /// `None` unless this team is being deleted.
+    pub(super) async fn deletion<'a>(
+        &'a self,
+        name: &'a str,
+    ) -> Result<Option<Deletion<'a>>, String> {
+        let found = self.router.team(name, Consistency::Linearizable).await;
+        let found = found.map_err(|error| error.to_string())?;
+        let found = found.filter(|(team, _)| team.state == TeamState::Deleting);
+        Ok(found.map(|(team, revision)| Deletion { teams: self, name, id: team.id, revision }))
+    }
+
+    /// The first step of a deletion. It does nothing unless this team is being deleted.
+    pub(super) async fn revoke_access(&self, name: &str) -> Result<(), String> {
+        match self.deletion(name).await? {
+            Some(deletion) => deletion.revoke_access().await,
+            None => Ok(()),
+        }
+    }
+
+    async fn any_file(&self, team: &str) -> Result<Option<String>, FileError> {
+        Ok(match self.some_files(team).await?.first() {
+            Some(file) => Some(format!("the file {}", file.path)),
+            None => self.buckets(team).await?.first().map(|name| format!("the bucket {name}")),
+        })
+    }
+
+    /// One page, which is empty only if there are none.
+    async fn some_files(&self, team: &str) -> Result<Vec<FileInfo>, FileError> {
+        for prefix in ["", DRAFT_PREFIX].map(|start| format!("{start}{}", teams::prefix(team))) {
+            let page = self.files.list_with_markers(List { prefix, ..List::below("") }).await?;
+            if !page.files.is_empty() {
+                return Ok(page.files);
+            }
+        }
+        Ok(Vec::new())
+    }
+
+    async fn buckets(&self, team: &str) -> Result<Vec<String>, FileError> {
+        let names = self.files.objects().buckets().await?.into_iter().map(|bucket| bucket.name);
+        Ok(names.filter(|name| teams::owner(name.as_bytes()) == Some(team)).collect())
+    }
+
+    async fn sessions(&self, team: &str) -> Result<Vec<Session>, String> {
+        let all = self.read(keys::sessions(), 0).await?;
+        Ok(all
+            .iter()
+            .filter_map(Session::decode)
+            .filter(|own| own.team.as_deref() == Some(team))
+            .collect())
+    }
+
+    /// The limit 0 stands for all.
+    async fn read(&self, range: KeyRange, limit: i64) -> Result<Vec<KeyValue>, String> {
+        let request = RangeRequest { range, limit, ..RangeRequest::default() };
+        let found = self.kv.range(request, Consistency::Linearizable).await;
+        Ok(found.map_err(|error| format!("cannot read keys: {error}"))?.1.kvs)
+    }
+}
+
+impl Deletion<'_> {
+    /// Ends the access of the team's users, and of all others who were granted some of its objects.
+    async fn revoke_access(&self) -> Result<(), String> {
+        let failed = |error| format!("cannot revoke its rights: {error}");
+        for command in self.teams.revocations(self.name).await.map_err(failed)? {
+            self.confirm().await?;
+            self.teams.revoke(command).await.map_err(failed)?;
+        }
+        Ok(())
+    }
+
+    /// Deletes all objects, and then frees the name. It fails while some are still ending.
+    pub async fn finish(&self) -> Result<(), String> {
+        self.revoke_access().await?;
+        for kind in KINDS {
+            self.delete_stored(kind).await.map_err(|why| failed(kind, why))?;
+            let record = format!("{TEAM_PREFIX}{}", self.name);
+            let change = Change::new().if_unchanged(record, self.revision);
+            let deleted =
+                self.teams.kv.txn(change.delete_prefix(kind.keys_of(self.name)).into_txn()).await;
+            deleted.map_err(|error| failed(kind, error))?;
+        }
+        if let Some(object) = self.teams.any_object(self.name).await? {
+            return Err(format!("the team still has {object}"));
+        }
+        self.teams.router.remove_team(self.name, self.id).await.map_err(|error| error.to_string())
+    }
+
+    async fn delete_stored(&self, kind: Kind) -> Result<(), String> {
+        let Teams { kv, router, broker, .. } = self.teams;
+        match kind.storage {
+            Storage::OnlyKeys => Ok(()),
+            Storage::Table(_) | Storage::Redis => {
+                router.remove_team_tables(self.name, self.id).await.map_err(text)
+            }
+            Storage::Coordinator => {
+                let ids = broker.ids_of_team(self.name).await.map_err(text)?;
+                self.confirm().await?;
+                broker.forget_ids(ids).await.map_err(text)
+            }
+            Storage::Files => self.delete_files().await,
+            // The leader then releases their locks, and deletes their records.
+            Storage::ConsulSessions => {
+                let sessions = self.teams.sessions(self.name).await?;
+                self.confirm().await?;
+                for session in sessions {
+                    kv.txn(session.invalidate_txn()).await.map_err(text)?;
+                }
+                Ok(())
+            }
+        }
+    }
+
+    async fn delete_files(&self) -> Result<(), String> {
+        loop {
+            let files = self.teams.some_files(self.name).await.map_err(text)?;
+            if files.is_empty() {
+                break;
+            }
+            self.confirm().await?;
+            self.teams.files.remove_versions(&files).await.map_err(text)?;
+        }
+        for bucket in self.teams.buckets(self.name).await.map_err(text)? {
+            self.confirm().await?;
+            self.teams.files.objects().delete_bucket(&bucket).await.map_err(text)?;
+        }
+        Ok(())
+    }
+
+    async fn confirm(&self) -> Result<(), String> {
+        match self.teams.deletion(self.name).await? {
+            Some(now) if now.id == self.id => Ok(()),
+            _ => Err("another node has finished the deletion".into()),
+        }
+    }
+}
+
+fn failed(kind: Kind, error: impl Display) -> String {
+    format!("its {}: {error}", kind.name)
+}
+
+fn text(error: impl Display) -> String {
+    error.to_string()
+}
