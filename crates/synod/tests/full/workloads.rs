@@ -26,6 +26,7 @@ mod writers;
 
 use std::fmt::Debug;
 use std::ops::Range;
+use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -228,6 +229,28 @@ pub fn create_bucket(address: &Address) {
     }
     eventually("the bucket", || address.s3_request("PUT", "/bucket", ""));
 }
+
+/// Creates a team, which creates what its workloads need. Returns them, and the node as the team uses it.
+pub fn prepare_team(root: &Address, name: &str) -> (Vec<Kind>, Address) {
+    let created = root.objects(&format!("teams create {name} --quota 10GiB --json")).remove(0);
+    let (login, mut team) = (root.login.as_ref().expect("teams need users"), root.clone());
+    team.secure(&Arc::new(login.of_team(&created)));
+    for table in ["orders --partitions 3 --consensus paxos", "sales --partitions 2", "totals"] {
+        team.cli(&format!("tables create {name}--{table}"));
+    }
+    for topic in ["sold", "changes", "posted --partitions 2", "kafka-records-0"] {
+        team.cli(&format!("topics create {name}--{topic} --config segment.bytes=4194304"));
+    }
+    team.cli(&format!("tasks partitions {name}--mails 2"));
+    eventually("the bucket", || team.s3_request("PUT", &format!("/{name}--bucket"), ""));
+    root.cli(&format!("feeds create {name}-sales --table {name}--sales --topic {name}--changes"));
+    let mut kinds = Kind::all();
+    kinds.retain(|kind| !OF_THE_OPERATOR.contains(&kind.name));
+    (kinds, team)
+}
+
+/// A team has no part in the features of these workloads.
+const OF_THE_OPERATOR: [&str; 6] = ["mysql", "merging", "routes", "mesh", "alerts", "roles"];
 
 /// Like [`prepare_apis`], for every feature.
 pub fn prepare_all(address: &Address, database: &Server) -> Vec<Kind> {

@@ -58,7 +58,12 @@ pub fn has_wal_dir() -> bool {
 
 /// Whether the nodes of the fault search have TLS and users.
 pub fn is_secure() -> bool {
-    is_on("SYNOD_TEST_SECURE")
+    is_on("SYNOD_TEST_SECURE") || has_team()
+}
+
+/// Whether the fault search also runs its workloads as a team.
+pub fn has_team() -> bool {
+    is_on("SYNOD_TEST_TEAM")
 }
 
 fn is_on(variable: &str) -> bool {

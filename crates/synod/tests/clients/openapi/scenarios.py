@@ -236,6 +236,7 @@ def test_routes_obey_roles(api: Api) -> None:
         "POST /mesh/identities": {"service": "own", "public_key": encoded("\4" * 65), "ttl_seconds": 60},
         "POST /passwords": {"add": {"user": "other", "password": "second"}},
         "GET /passwords": None,
+        "POST /teams": {"create": {"name": "shop", "password": "pw"}},
         "POST /tasks/own/batch": {"tasks": [{"payload": ""}]},
         "POST /tasks/own/claim": lease,
         "POST /tasks/own/finish": lease | {"tasks": [{"id": task.split("/")[-1], "attempt": 1}]},
@@ -249,6 +250,7 @@ def test_routes_obey_roles(api: Api) -> None:
     for line, body in writes.items():
         api.refused("403 forbidden", line, body, Authorization=reader)
         api(line, body, Authorization=root)
+    assert [team["name"] for team in api("GET /teams", Authorization=root)["teams"]] == ["shop"]
 
 
 def main() -> None:

@@ -38,12 +38,19 @@ impl Cluster {
         ]);
         cluster.add_flags(flags);
         if configuration::is_secure() {
-            let login = Arc::new(Login::create(cluster.directory.path()));
-            let key = format!("--authority-key={}", login.authority_key.display());
-            cluster.add_flags(&["--secure", &key]);
-            cluster.nodes.iter_mut().for_each(|node| node.address.secure(&login));
+            cluster.secure();
         }
         cluster
+    }
+
+    /// Gives the nodes TLS and users, unless they have them. They must not have started yet.
+    pub fn secure(&mut self) {
+        if self.nodes[0].address.login.is_none() {
+            let login = Arc::new(Login::create(self.directory.path()));
+            let key = format!("--authority-key={}", login.authority_key.display());
+            self.add_flags(&["--secure", &key]);
+            self.nodes.iter_mut().for_each(|node| node.address.secure(&login));
+        }
     }
 
     pub fn add_flags(&mut self, flags: &[&str]) {
@@ -86,6 +93,9 @@ impl Cluster {
         let kinds = workloads::prepare_all(&self.nodes[0].address, &database);
         self.database = Some(database);
         self.add_clients(&kinds);
+        if configuration::has_team() {
+            self.add_team("shop");
+        }
         self.write(4);
         self.delete_all_but(3);
     }
@@ -93,6 +103,14 @@ impl Cluster {
     pub fn add_clients(&mut self, kinds: &[Kind]) {
         for (kind, node) in kinds.iter().zip(self.nodes.iter().cycle()) {
             self.clients.push(Client::new(*kind, 0, node.address.clone()));
+        }
+    }
+
+    /// Creates a team, with a client for each workload that a team can run.
+    pub fn add_team(&mut self, name: &str) {
+        let (kinds, team) = workloads::prepare_team(&self.nodes[0].address, name);
+        for (kind, node) in kinds.iter().zip(self.nodes.iter().cycle()) {
+            self.clients.push(Client::new(*kind, 0, node.address.with_team_of(&team)));
         }
     }
 

@@ -12,4 +12,5 @@ mod moves;
 mod parts;
 mod recovery;
 mod snapshots;
+mod teams;
 mod zones;

@@ -5,4 +5,6 @@ mod own_state;
 mod ports;
 mod publishing;
 mod routes;
+mod team_limits;
+mod team_objects;
 mod teams;

@@ -39,6 +39,12 @@ impl Teams {
         teams
     }
 
+    /// A team that `synod teams create` makes. Its user has the same password as the others.
+    pub fn create(&self, name: &str) {
+        let team = json!({ "create": { "name": name, "password": "pw" } });
+        self.web("root").send("POST", "/synod/v1/teams", &team.to_string()).is(200);
+    }
+
     pub fn add_data(&self) {
         for (method, path, body) in [
             ("POST", "/v3/lease/grant", r#"{"ID":7,"TTL":3600}"#),

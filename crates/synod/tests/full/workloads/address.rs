@@ -37,8 +37,26 @@ impl Address {
         Address { client, redis_port, kafka, mysql, s3, gateway, login: None, flags }
     }
 
-    /// From now on, all requests use TLS and are root's.
+    /// The team that sends the requests, if any.
+    pub fn team(&self) -> Option<&str> {
+        self.login.as_ref().map(|login| login.name.as_str()).filter(|name| *name != "root")
+    }
+
+    /// The name of an object, with the team's prefix if there is one.
+    pub fn own(&self, name: &str) -> String {
+        self.team().map_or_else(|| name.into(), |team| format!("{team}--{name}"))
+    }
+
+    /// The same node for the team that uses `other`, if any.
+    pub fn with_team_of(&self, other: &Address) -> Address {
+        let mut address = self.clone();
+        other.team().and(other.login.as_ref()).into_iter().for_each(|login| address.secure(login));
+        address
+    }
+
+    /// From now on, all requests use TLS and this login.
     pub fn secure(&mut self, login: &Arc<Login>) {
+        self.flags.retain(|flag| !flag.starts_with("--cacert=") && !flag.starts_with("--user="));
         self.flags.push(format!("--cacert={}", login.ca_file.display()));
         self.flags.push(format!("--user={}", login.user()));
         self.login = Some(login.clone());
@@ -65,7 +83,9 @@ impl Address {
     pub fn try_cli(&self, command: &str) -> Result<String> {
         // The command would wait for a node that is down.
         TcpStream::connect(&self.client).map_err(Failure::rejected)?;
-        let output = synod(&self.arguments(command)).stdin(Stdio::null()).output().unwrap();
+        let mut process = synod(&self.arguments(command));
+        process.envs(self.team().map(|team| ("SYNOD_JOB_TEAM", team)));
+        let output = process.stdin(Stdio::null()).output().unwrap();
         let [stdout, stderr] =
             [output.stdout, output.stderr].map(|b| String::from_utf8(b).unwrap());
         match output.status.code() {
@@ -126,7 +146,7 @@ impl Address {
         Ok(match &self.login {
             Some(login) if port == self.s3 => login.s3_headers(port, method, path),
             Some(login) if path.starts_with("/v3/kv/") => {
-                let user = json!({ "name": "root", "password": login.password });
+                let user = json!({ "name": login.name, "password": login.password });
                 let reply = self.post("/v3/auth/authenticate", &user).map_err(Failure::rejected)?;
                 format!("Authorization: {}\r\n", reply["token"].as_str().unwrap())
             }

@@ -33,7 +33,8 @@ enum Outcome {
 
 impl Client {
     pub fn new(kind: Kind, index: usize, address: Address) -> Client {
-        let target = Target { name: format!("{}-{index}", kind.name), address, padding: 0 };
+        let target =
+            Target { name: address.own(&format!("{}-{index}", kind.name)), address, padding: 0 };
         let (workload, outcomes, times) = ((kind.create)(), Vec::new(), Vec::new());
         Client {
             kind,
@@ -118,7 +119,8 @@ impl Client {
 
     /// Returns how many times each write was applied.
     fn read_and_check(&self, address: &Address, may_lack_writes: bool) -> Result<Vec<usize>> {
-        let target = Target { address: address.clone(), ..self.target.clone() };
+        let target =
+            Target { address: address.with_team_of(&self.target.address), ..self.target.clone() };
         let asked = self.deleted.saturating_sub(DELETIONS_TO_CHECK)..self.writes();
         let mut applied = vec![0; self.writes()];
         for number in self.workload.read(&target, asked)? {

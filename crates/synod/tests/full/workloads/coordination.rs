@@ -13,9 +13,10 @@ use super::{Failure, Result, TABLE, Target, Workload, tables};
 #[derive(Default)]
 pub struct Tasks;
 
-fn queues(target: &Target) -> Vec<&str> {
+fn queues(target: &Target) -> Vec<String> {
     // Other clients read all of the shared queue.
-    if target.padding == 0 { vec![&target.name, "mails"] } else { vec![&target.name] }
+    let shared = (target.padding == 0).then(|| target.address.own("mails"));
+    [target.name.clone()].into_iter().chain(shared).collect()
 }
 
 impl Workload for Tasks {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::slice;
+use std::sync::Arc;
 
 use synod_base::Revision;
 use synod_client::{
@@ -13,7 +14,7 @@ use synod_testkit::load;
 use tokio::runtime::Runtime;
 
 use super::target::read_each;
-use super::{Failure, Result, Target, Workload};
+use super::{Failure, Login, Result, Target, Workload};
 
 /// A put of a new key.
 #[derive(Default)]
@@ -66,9 +67,12 @@ impl Connection {
     fn open(target: &Target) -> Connection {
         let (runtime, endpoints) = (load::runtime(), slice::from_ref(&target.address.client));
         let login = target.address.login.as_ref();
-        let root = |password| Credentials { user: "root".into(), password };
+        let user = |login: &Arc<Login>| Credentials {
+            user: login.name.clone(),
+            password: login.password.clone(),
+        };
         let tls = login.map(|login| login.tls.clone());
-        let access = Access { tls, credentials: login.map(|login| root(login.password.clone())) };
+        let access = Access { tls, credentials: login.map(user) };
         let connect = async { Remote::with_access(endpoints, RemoteOptions::default(), &access) };
         Connection(runtime.block_on(connect).unwrap(), runtime)
     }

@@ -14,7 +14,11 @@ pub type Objects = Uploads<true>;
 impl<const IS_S3: bool> Uploads<IS_S3> {
     fn send(to: &Target, method: &str, number: usize, body: &str) -> Result<Option<String>> {
         match IS_S3 {
-            true => to.address.s3_request(method, &format!("/bucket/{}", to.key(number)), body),
+            true => to.address.s3_request(
+                method,
+                &format!("/{}/{}", to.address.own("bucket"), to.key(number)),
+                body,
+            ),
             false => to.address.request(method, &format!("files/{}", to.key(number)), body),
         }
     }

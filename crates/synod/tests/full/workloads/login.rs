@@ -1,4 +1,4 @@
-//! What the clients of a secure cluster need: its authority, root's password, and an access key for S3.
+//! What the clients of a secure cluster need: its authority, a user's password, and an access key for S3.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,9 +7,12 @@ use std::time::SystemTime;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use ring::{digest, hmac};
+use serde_json::Value;
 use synod_client::tls::{Tls, Trust, authorities};
 use synod_testkit::cluster::Node;
 use synod_testkit::{TIMEOUT, wait_for};
+
+use super::target::text;
 
 #[derive(Debug)]
 pub struct Login {
@@ -17,6 +20,8 @@ pub struct Login {
     pub authority_key: PathBuf,
     pub ca_file: PathBuf,
     pub tls: Tls,
+    /// `root`, or the user of a team, who has its name.
+    pub name: String,
     pub password: String,
     /// The ID and the secret, once the cluster has created them.
     pub access_key: OnceLock<[String; 2]>,
@@ -35,12 +40,32 @@ impl Login {
         let (authority_key, ca_file) = (pki.join("authority.key"), pki.join("client/ca.pem"));
         let trust = Trust::Authorities(authorities(&fs::read(&ca_file).unwrap()).unwrap());
         let tls = Tls::new(&trust, None).unwrap();
-        Login { authority_key, ca_file, tls, password, access_key: OnceLock::new() }
+        Login {
+            authority_key,
+            ca_file,
+            tls,
+            name: "root".into(),
+            password,
+            access_key: OnceLock::new(),
+        }
+    }
+
+    /// Takes the output of `synod teams create --json`.
+    pub fn of_team(&self, created: &Value) -> Login {
+        let field = |name| text(created, name).to_owned();
+        Login {
+            authority_key: self.authority_key.clone(),
+            ca_file: self.ca_file.clone(),
+            tls: self.tls.clone(),
+            name: field("user"),
+            password: field("password"),
+            access_key: ["access_key_id", "secret_access_key"].map(field).into(),
+        }
     }
 
     /// The name and the password, as `--user` and a URL have them.
     pub fn user(&self) -> String {
-        format!("root:{}", self.password)
+        format!("{}:{}", self.name, self.password)
     }
 
     /// The header line for the HTTP API and Consul's.

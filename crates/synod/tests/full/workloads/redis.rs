@@ -113,7 +113,7 @@ pub fn connect(address: &Address) -> Result<Client> {
     let stream = address.connect(&format!("127.0.0.1:{}", address.redis_port))?;
     let mut client = Client::over(stream).map_err(Failure::rejected)?;
     let Some(login) = &address.login else { return Ok(client) };
-    match client.try_call(&["AUTH", "root", &login.password]).map_err(Failure::rejected)? {
+    match client.try_call(&["AUTH", &login.name, &login.password]).map_err(Failure::rejected)? {
         Reply::Error(why) if why.starts_with(b"WRONGPASS") => panic!("wrong answer: {why:?}"),
         Reply::Error(why) => Err(Failure::rejected(why)),
         _ => Ok(client),

@@ -103,7 +103,7 @@ fn run_step(to: &Target) -> Result<String> {
     let task = taken.map(|body| body.parse::<Value>().unwrap()).filter(|own| own["id"].is_string());
     let task = task.ok_or_else(|| Failure::unknown("no task is ready"))?;
     let step = json!({
-        "write": [{ "table": TABLE, "add": task["payload"], "amount": 1 }],
+        "write": [{ "table": to.address.own(TABLE), "add": task["payload"], "amount": 1 }],
         "finish": {
             "queue": to.name,
             "id": task["id"],
@@ -133,10 +133,10 @@ impl Workload for Sales {
             "request_id": number.is_multiple_of(16).then(|| format!("sale/{key}")),
             "write": [
                 { "put": key, "value": { "sale": key } },
-                { "table": "totals", "add": key, "amount": 1 },
+                { "table": to.address.own("totals"), "add": key, "amount": 1 },
             ],
-            "publish": [{ "topic": "sold", "key": key, "value": key }],
-            "enqueue": [{ "queue": "mails", "payload": key }],
+            "publish": [{ "topic": to.address.own("sold"), "key": key, "value": key }],
+            "enqueue": [{ "queue": to.address.own("mails"), "payload": key }],
         });
         commit(to, "sales", &transaction)
     }
@@ -151,7 +151,10 @@ impl Workload for Sales {
         for (what, numbers) in [
             ("the second table", from.numbers_in(&totals, "key")),
             ("the outbox's records", from.numbers_in(&records(from, "sold")?, "value")),
-            ("the outbox's tasks", from.numbers_in(&tasks(from, "mails")?, "payload")),
+            (
+                "the outbox's tasks",
+                from.numbers_in(&tasks(from, &from.address.own("mails"))?, "payload"),
+            ),
             ("the feed's changes", from.numbers_in(&changes, "sale")),
         ] {
             assert!(numbers.is_sorted_by(|a, b| a < b), "wrong answer: {what} are {numbers:?}");
@@ -163,7 +166,8 @@ impl Workload for Sales {
     fn delete(&mut self, from: &Target, numbers: Range<usize>) -> Result<()> {
         self.first_kept = numbers.end;
         for key in numbers.map(|number| from.key(number)) {
-            let deletions = json!([{ "delete": key }, { "table": "totals", "delete": key }]);
+            let deletions =
+                json!([{ "delete": key }, { "table": from.address.own("totals"), "delete": key }]);
             commit(from, "sales", &json!({ "write": deletions }))?;
         }
         let is_old = |key: &Value| {
@@ -173,7 +177,7 @@ impl Workload for Sales {
         delete_records(from, "changes", |one| {
             inserted_row(one).is_none_or(|row| is_old(&row["sale"]))
         })?;
-        cancel_tasks(from, "mails", self.first_kept)
+        cancel_tasks(from, &from.address.own("mails"), self.first_kept)
     }
 }
 
@@ -185,13 +189,14 @@ fn inserted_row(record: &Value) -> Option<Value> {
 
 /// The transaction's condition must hold.
 pub fn commit(to: &Target, table: &str, transaction: &Value) -> Result<()> {
-    let reply = to.address.post(&format!("tables/{table}/txn"), transaction)?;
+    let reply = to.address.post(&format!("tables/{}/txn", to.address.own(table)), transaction)?;
     assert_eq!(reply["succeeded"], true, "wrong answer: {}", transaction["when"]);
     Ok(())
 }
 
 /// The rows of a table whose keys have this prefix.
 pub fn rows(from: &Target, table: &str, prefix: &str) -> Result<Vec<Value>> {
+    let table = from.address.own(table);
     let (mut rows, mut next) = (Vec::new(), Some(prefix.to_owned()));
     while let Some(start) = next {
         let path = format!("tables/{table}/rows?from={start}&to={prefix}z&limit=1000");

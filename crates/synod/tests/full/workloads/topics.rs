@@ -63,7 +63,8 @@ impl Workload for KafkaOffsets {
     fn write(&mut self, to: &Target, number: usize) -> Result<()> {
         let broker = coordinator(to, number).map_err(Failure::rejected)?;
         let partition = OffsetCommitPartition { offset: number as i64, ..Default::default() };
-        let (group_id, topics) = (to.key(number), ByTopic::one("posted", partition));
+        let (group_id, topics) =
+            (to.key(number), ByTopic::one(to.address.own("posted").as_str(), partition));
         let request =
             OffsetCommitRequest { group_id, generation: -1, topics, ..Default::default() };
         check(call(to, &broker, &request)?.topics[0].partitions[0].error)
@@ -99,7 +100,12 @@ pub struct HttpRecords;
 impl Workload for HttpRecords {
     fn write(&mut self, to: &Target, number: usize) -> Result<()> {
         let record = json!({ "key": to.key(number), "value": to.key(number) });
-        to.address.post("topics/posted/records", &json!({ "records": [record] })).map(drop)
+        to.address
+            .post(
+                &format!("topics/{}/records", to.address.own("posted")),
+                &json!({ "records": [record] }),
+            )
+            .map(drop)
     }
 
     fn read(&self, from: &Target, _: Range<usize>) -> Result<Vec<usize>> {
@@ -112,7 +118,7 @@ impl Workload for HttpRecords {
 }
 
 pub fn records(from: &Target, topic: &str) -> Result<Vec<Value>> {
-    from.address.try_objects(&format!("topics consume {topic} --json"))
+    from.address.try_objects(&format!("topics consume {} --json", from.address.own(topic)))
 }
 
 /// Deletes the records of each partition up to the first that is not old.
@@ -127,7 +133,9 @@ pub fn delete_records(from: &Target, topic: &str, is_old: impl Fn(&Value) -> boo
             ends.insert(partition as i32, offset + 1);
         }
     }
-    ends.into_iter().try_for_each(|(index, offset)| delete_before(from, topic, index, offset))
+    ends.into_iter().try_for_each(|(index, offset)| {
+        delete_before(from, &from.address.own(topic), index, offset)
+    })
 }
 
 fn delete_before(from: &Target, topic: &str, index: i32, offset: i64) -> Result<()> {
@@ -171,7 +179,7 @@ pub fn connect(address: &Address, broker: &str) -> Result<Connection> {
         connection
             .try_call(&SaslHandshakeRequest { mechanism: "PLAIN".into() })
             .ok_or_else(closed)?;
-        let auth_bytes = format!("\0root\0{}", login.password).into();
+        let auth_bytes = format!("\0{}\0{}", login.name, login.password).into();
         let response =
             connection.try_call(&SaslAuthenticateRequest { auth_bytes }).ok_or_else(closed)?;
         // Clients do not repeat a login after this error.

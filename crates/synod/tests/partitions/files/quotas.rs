@@ -33,7 +33,7 @@ fn a_directory_stays_within_its_quota_also_after_a_restart() {
 }
 
 #[test]
-fn every_node_enforces_the_quotas_of_tables_and_topics_until_they_are_deleted() {
+fn every_node_enforces_the_quotas_of_tables_and_topics_also_on_a_new_one_of_that_name() {
     let (f, value) = (Fixture::start(3, &[]), "x".repeat(90_000));
     f.run("table create users");
     f.run("topics create logs");
@@ -64,16 +64,18 @@ fn every_node_enforces_the_quotas_of_tables_and_topics_until_they_are_deleted() 
     f.web.send("DELETE", "/synod/v1/tables/users/rows/1", "").is(200);
     f.run("topics delete logs");
     f.run("topics create logs");
-    for write in [&writes[0], &writes[1], &writes[1]] {
+    for write in &writes {
         let is_accepted = || f.command(write).output().unwrap().status.success().then_some(());
         wait_for("the write to be accepted", TIMEOUT, is_accepted);
     }
+    f.refuses(&writes[1], "topic logs would exceed");
 }
 
 #[test]
 fn invalid_quotas_are_rejected() {
     let f = Fixture::start(1, &[]);
-    f.refuses("quota set topic none 1M", "topic none does not exist");
+    f.refuses("quota set topic a/b 1M", "is not the name of a topic");
+    f.refuses("quota set team none 1M", "team none does not exist");
     f.refuses("quota set table files:index 1M", "a table name must be");
     f.refuses("quota set directory a/b 1M", "top-level directory");
     for rest in ["", r#", "quota_bytes": -1"#, r#", "quota": 1"#] {

@@ -49,7 +49,7 @@ fn an_undeleted_table_and_topic_equal_their_originals_across_a_failover() {
         op.ensure(&format!("{kind} delete orders"), "does not exist");
         assert_eq!(op.json(&format!("{kind} list")), [] as [Value; 0]);
     }
-    assert!(!op.run("quotas list").contains("orders"));
+    assert_eq!(op.json("quotas list")[0]["used_bytes"], 0);
 
     let leader = op.cluster.wait_for_leader();
     op.cluster.nodes[leader].kill();

@@ -47,9 +47,23 @@ fn each_sees_and_changes_what_its_roles_allow() {
         stranger.get("health/service/web").is(403, "");
         stranger.get("agent/self").is(403, "");
     }
-    let reads = "health/service/db health/checks/db health/state/any health/node/synod catalog/services \
-        catalog/service/db catalog/nodes catalog/node/synod agent/services agent/checks \
-        agent/service/d agent/health/service/id/d kv/secret kv/?keys kv/web?recurse session/list /synod/v1/prometheus";
+    for path in
+        "health/state/any health/node/synod catalog/services catalog/node/synod agent/services \
+        agent/checks kv/?keys kv/?recurse /synod/v1/prometheus"
+            .split(' ')
+    {
+        // Root's answer comes first, so that it is in the cache.
+        let [all, own] = [&root, &ann].map(|client| client.read(path).to_string());
+        let has_others =
+            |text: &str| ["\"db\"", "\"secret\""].iter().any(|name| text.contains(name));
+        assert!(!has_others(&own), "{path}: {own}");
+        assert!(
+            path.contains("prometheus") || (has_others(&all) && own.contains("web")),
+            "{path}: {all} {own}"
+        );
+    }
+    let reads = "health/service/db health/checks/db catalog/service/db catalog/nodes agent/service/d \
+        agent/health/service/id/d kv/secret kv/sec?recurse session/list";
     for path in reads.split(' ') {
         root.read(path);
         ann.get(path).is(403, "Permission denied");

@@ -10,6 +10,7 @@ mod load;
 mod moving;
 mod puts;
 mod splits;
+mod teams;
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -29,7 +30,7 @@ use super::work_dir::WorkDir;
 #[derive(clap::Args)]
 pub struct PartitionOptions {
     /// Which parts of `partitions`.
-    #[arg(long, value_delimiter = ',', default_value = "moves,rest,puts,splits")]
+    #[arg(long, value_delimiter = ',', default_value = "moves,rest,puts,splits,teams")]
     parts: Vec<Part>,
     #[command(flatten)]
     puts: puts::PutOptions,
@@ -45,6 +46,8 @@ enum Part {
     Puts,
     /// A range is split and merged, under load.
     Splits,
+    /// 200 teams with nothing to do.
+    Teams,
 }
 
 /// Measures, prints each part as it ends, and returns the figures.
@@ -58,6 +61,7 @@ pub fn run(options: &PartitionOptions, synod: &Path, work: &WorkDir) -> Result<V
             Part::Rest => runtime.block_on(idle::measure(bench)),
             Part::Puts => runtime.block_on(puts::measure(bench, &options.puts)),
             Part::Splits => runtime.block_on(splits::measure(bench)),
+            Part::Teams => runtime.block_on(teams::measure(bench)),
         };
         figures.insert(name.clone(), measured.context(name)?);
     }

@@ -25,6 +25,7 @@ const TRIALS: &[(&str, &str)] = &[
     ("etcd", "recovery::force_new_cluster"),
     ("members remove", "lost_members::remove"),
     ("members move", "addresses::change"),
+    ("teams delete", "teams::delete_and_create"),
     ("give-up", "lost_members::give_up"),
     (
         "tables delete, tables undelete, topics delete, topics undelete",
@@ -64,14 +65,14 @@ const EXEMPTIONS: &[(&str, &str)] = &[
          users list, users describe, roles list, roles describe, auth status, access-keys list, \
          join-tokens list, status, health, doctor, alerts list, alerts rules list, members list, \
          can-stop, upgrade status, consensus status, quotas list, locate, backups list, \
-         backups verify, backups lag, snapshots describe",
+         backups verify, backups lag, snapshots describe, teams list",
     ),
     (
         "it only adds",
         "leases create, tables create, topics create, topics produce, feeds create, sql add-shard, \
          sites init, ids next, tasks submit, mesh grant, mesh identity, mesh init, jobs retry, \
          users create, roles create, roles grant, access-keys create, \
-         access-keys import, certificates create, join-tokens create, members add",
+         access-keys import, certificates create, join-tokens create, members add, teams create",
     ),
     (
         "it is one atomic request on exactly what it names",
@@ -88,7 +89,7 @@ const EXEMPTIONS: &[(&str, &str)] = &[
         "topics alter, topics defaults, sql set-url, sites link, tasks retry, tasks limit, \
          sql snapshots, services drain, services resume, mesh allow, mesh deny, \
          users alter --remove-role --drop-old-password, auth enable, auth disable, \
-         alerts rules create, alerts webhook set, alerts silence, quotas set",
+         alerts rules create, alerts webhook set, alerts silence, quotas set, teams alter",
     ),
     (
         "it runs a server, or the user's program or job",
