@@ -117,6 +117,8 @@ pub struct Batch {
     pub is_retry: bool,
     /// `CLIENT NO-TOUCH`: eviction does not count these accesses. Since format 5.
     pub is_no_touch: bool,
+    /// The client's team has no room left, so commands that may add data are refused. Since format 6.
+    pub exceeds_team_quota: bool,
     /// The selected database.
     pub db: u32,
     /// The encoding of the replies.
@@ -442,7 +444,9 @@ wire!(struct PartitionStats { leader, keys, settings, counts, script_stats });
 impl Wire for Batch {
     fn put(&self, out: &mut Encoder) {
         self.ticket.put(out);
-        out.u8(u8::from(self.is_retry) | (u8::from(self.is_no_touch) << 1));
+        out.u8(u8::from(self.is_retry)
+            | (u8::from(self.is_no_touch) << 1)
+            | (u8::from(self.exceeds_team_quota) << 2));
         self.db.put(out);
         self.protocol.put(out);
         self.permissions.put(out);
@@ -456,6 +460,7 @@ impl Wire for Batch {
             ticket,
             is_retry: flags & 1 != 0,
             is_no_touch: flags & 2 != 0,
+            exceeds_team_quota: flags & 4 != 0,
             db: Wire::take(input)?,
             protocol: Wire::take(input)?,
             permissions: Wire::take(input)?,

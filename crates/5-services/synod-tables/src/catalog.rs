@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use synod_base::teams::REDIS_TABLE_PREFIX;
 use synod_base::{GroupId, NodeId, wire};
 use synod_request::Member;
 use synod_request::rows::{Key, Span};
@@ -215,7 +216,7 @@ impl Catalog {
         let count = match settings.scheme {
             Scheme::Hash(count) | Scheme::Modulo(count) => count,
             Scheme::Slots(count) => {
-                ensure(name == REDIS_TABLE, || {
+                ensure(name == REDIS_TABLE || name.starts_with(REDIS_TABLE_PREFIX), || {
                     format!("only the table {REDIS_TABLE} can be partitioned by slots")
                 })?;
                 count

@@ -117,7 +117,9 @@ impl RestoredCatalog {
     /// The command with which an empty partition takes the place of the one with this index.
     #[must_use]
     pub fn first_command(table: &Table, index: usize) -> Bytes {
-        if is_internal(table.original_name()) && table.name != TRANSACTIONS_TABLE {
+        let has_span =
+            table.name == TRANSACTIONS_TABLE || matches!(table.settings.scheme, Scheme::Slots(_));
+        if is_internal(table.original_name()) && !has_span {
             return Bytes::from_static(NOOP_COMMAND);
         }
         let span = match table.settings.scheme {

@@ -1,6 +1,7 @@
 //! One table in the catalog: its settings, its partitions, and which of them has a key.
 
 use synod_base::secret_tables::SECRET_TABLES;
+use synod_base::teams::REDIS_TABLE_PREFIX;
 use synod_base::{ConsensusProtocol, GroupId, NodeId, wire};
 use synod_request::groups::PartitionKind;
 use synod_request::rows::{Key, MAX_KEY_BYTES, Span};
@@ -11,7 +12,7 @@ use crate::assignment::replicas_for_factor;
 use crate::draft::is_draft;
 use crate::error::{TableError, ensure};
 
-/// The name of the table that holds the Redis keys.
+/// The name of the table that holds the Redis keys of all users without a team.
 pub const REDIS_TABLE: &str = "redis";
 
 /// The partitions of a topic form a table with this prefix and its name. No user's table name has a colon.
@@ -153,6 +154,7 @@ impl Table {
     pub fn kind(&self) -> PartitionKind {
         match self.name.as_str() {
             TRANSACTIONS_TABLE => PartitionKind::ROWS,
+            name if name.starts_with(REDIS_TABLE_PREFIX) => PartitionKind::REDIS,
             name => released_kind(name, self.settings.scheme),
         }
     }

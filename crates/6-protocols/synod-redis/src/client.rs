@@ -15,6 +15,8 @@ pub(crate) struct Client {
     pub id: u64,
     pub addrs: ConnectionAddrs,
     pub since: Instant,
+    /// `None` while it uses the shared keys.
+    pub team_id: Option<u32>,
     /// Notified when another task has changed `state`.
     pub notify: Notify,
     /// Turns true when the session runs no further command, and has given up its subscriptions.
@@ -63,10 +65,29 @@ impl Client {
             id,
             addrs,
             since: Instant::now(),
+            team_id: None,
             notify: Notify::default(),
             has_ended: watch::Sender::new(false),
             state: Mutex::default(),
         }
+    }
+
+    /// The same connection in another team. It has no subscriptions and no queued messages.
+    pub fn successor(&self, team_id: Option<u32>) -> Self {
+        let old = self.state();
+        let state = ClientState {
+            name: old.name.clone(),
+            library_name: old.library_name.clone(),
+            library_version: old.library_version.clone(),
+            user: old.user.clone(),
+            listener: old.listener,
+            db: old.db,
+            last: old.last,
+            is_killed: old.is_killed,
+            ..ClientState::default()
+        };
+        let new = Client::new(self.id, self.addrs.clone());
+        Client { since: self.since, team_id, state: Mutex::new(state), ..new }
     }
 
     pub fn state(&self) -> MutexGuard<'_, ClientState> {

@@ -18,6 +18,12 @@ pub trait Host: Send + Sync {
     /// The authenticated user, or `default`.
     fn user(&self) -> String;
 
+    /// The team whose Redis the client uses. Only `log_in` and `log_out` may change it: a user who joins or
+    /// leaves a team in between must be `Unauthenticated`.
+    fn team(&self) -> Option<&str> {
+        None
+    }
+
     /// Handles `AUTH`. On failure, returns the error reply and keeps the current user.
     fn log_in(&mut self, user: Option<Bytes>, password: Bytes) -> BoxFuture<'_, Result<(), Reply>>;
 

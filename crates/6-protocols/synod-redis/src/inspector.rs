@@ -12,11 +12,12 @@ use synod_tables::{Router, TableError};
 
 use crate::RedisService;
 use crate::partition_client::{CommandError, PartitionClient};
+use crate::teams::Team;
 
 /// It checks no permissions, and never creates the Redis table. Create at most one per start of a node.
 pub struct Inspector {
     service: Arc<RedisService>,
-    call_count: AtomicU32,
+    call_count: Arc<AtomicU32>,
 }
 
 /// Why keys could not be read.
@@ -33,7 +34,13 @@ impl Inspector {
     /// It starts no task.
     #[must_use]
     pub fn new(router: Router, node_id: NodeId) -> Self {
-        Inspector { service: RedisService::new(router, node_id, 0), call_count: AtomicU32::new(0) }
+        Inspector { service: RedisService::new(router, node_id, 0), call_count: Arc::default() }
+    }
+
+    /// One that reads a team's keys instead of the shared ones.
+    pub async fn of_team(&self, name: &str) -> Result<Inspector, InspectError> {
+        let team = Team::find(&self.service.router, name).await.map_err(CommandError::from)?;
+        Ok(Inspector { service: self.service.for_team(team), call_count: self.call_count.clone() })
     }
 
     /// The RESP2 reply to the words of `command`, followed by the key and the arguments.
@@ -74,7 +81,7 @@ impl Inspector {
     }
 
     async fn client(&self) -> Result<PartitionClient, InspectError> {
-        let table = match self.service.router.keyspace(false).await {
+        let table = match self.service.table().await {
             Err(TableError::NoSuchTable(_)) => return Err(InspectError::NoTable),
             other => other.map_err(CommandError::from)?,
         };

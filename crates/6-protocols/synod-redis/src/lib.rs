@@ -1,11 +1,13 @@
 //! Redis client connections over any byte stream.
 //!
-//! A node has one [`RedisService`]. Each connection is a `session`, which handles connection-level commands
-//! itself and sends all others, a pipeline at a time, to partition leaders (`partition_client`).
-//! `subscriptions` fetches the messages for all subscribers on the node.
+//! A node has one [`RedisService`] for the shared keys, and one for each team that uses it (`teams`). Each
+//! connection is a `session`, which handles connection-level commands itself and sends all others, a pipeline
+//! at a time, to partition leaders (`partition_client`). `subscriptions` fetches the messages for all
+//! subscribers of a service.
 
 mod acl_log;
 mod client;
+mod connections;
 mod host;
 mod inspector;
 mod latency;
@@ -19,6 +21,7 @@ mod session;
 pub mod sites;
 mod stats;
 mod subscriptions;
+mod teams;
 mod topology;
 mod tracking;
 

@@ -42,11 +42,16 @@ impl RunningScripts {
 
     /// Waits until the oldest slow script in one of the wanted groups ends or passes the threshold, and
     /// returns whether it has passed it.
-    pub async fn is_busy(&self, router: &Router, wants: impl Fn(GroupId) -> bool) -> bool {
+    pub async fn is_busy(
+        &self,
+        router: &Router,
+        table: &str,
+        wants: impl Fn(GroupId) -> bool,
+    ) -> bool {
         let Some((number, group)) = self.oldest_slow(&wants) else { return false };
         let started_at = Instant::now();
         while locked(&self.0).scripts.contains_key(&number) {
-            match Box::pin(timeout(LEADER_TIMEOUT, router.is_busy(group))).await {
+            match Box::pin(timeout(LEADER_TIMEOUT, router.is_busy(table, group))).await {
                 Ok(Some(true)) => return true,
                 Ok(Some(false)) => {
                     sleep((started_at.elapsed() / 4).clamp(MIN_POLL, MAX_POLL)).await

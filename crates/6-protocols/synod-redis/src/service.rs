@@ -1,17 +1,20 @@
-//! [`RedisService`]: the state shared by all Redis connections of a node.
+//! [`RedisService`]: what a node keeps for the connections to one Redis, the shared one or a team's.
+//!
+//! Only `connections` and `requests` are common to all services of a node, so a new field is divided by team.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 
 use synod_base::NodeId;
 use synod_base::request_stats::RequestCounters;
-use synod_tables::Router;
+use synod_tables::{REDIS_TABLE, Router, Table, TableError};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::Semaphore;
 
 use crate::acl_log::AclLog;
 use crate::client::Client;
+use crate::connections::Connections;
 use crate::latency::{SlowLog, Spikes};
 use crate::node_settings::NodeSettings;
 use crate::partition_client::Batcher;
@@ -19,6 +22,7 @@ use crate::running_scripts::RunningScripts;
 use crate::session::{SentinelState, Session};
 use crate::stats::{NodeStats, Traffic};
 use crate::subscriptions::Subscriptions;
+use crate::teams::{Team, TeamServices};
 use crate::tracking::Tracking;
 use crate::{ConnectionAddrs, Host, ServiceStats, locked};
 
@@ -26,7 +30,11 @@ use crate::{ConnectionAddrs, Host, ServiceStats, locked};
 pub struct RedisService {
     pub(crate) router: Router,
     pub(crate) node_id: NodeId,
-    pub(crate) max_clients: usize,
+    pub(crate) connections: Arc<Connections>,
+    /// `None` for the shared keys.
+    pub(crate) team: Option<Team>,
+    /// Only the service of the shared keys has any.
+    pub(crate) teams: Mutex<TeamServices>,
     pub(crate) subscriptions: Subscriptions,
     pub(crate) batcher: Batcher,
     pub(crate) scripts: RunningScripts,
@@ -44,28 +52,29 @@ pub struct RedisService {
     pub(crate) ignored_settings: Mutex<BTreeMap<String, String>>,
     pub(crate) traffic: Arc<Traffic>,
     pub requests: Arc<RequestCounters>,
-    pub(crate) unavailable: AtomicU64,
-    numbers: AtomicU64,
-    registry: Mutex<ClientRegistry>,
-}
-
-#[derive(Default)]
-struct ClientRegistry {
-    last_id: u64,
-    clients: BTreeMap<u64, Arc<Client>>,
-    /// The lowest is reused first, because every lane ever used keeps a stored receipt.
-    free_lanes: BTreeSet<u32>,
-    is_stopped: bool,
 }
 
 impl RedisService {
     /// Creates a service that accepts at most `max_clients` concurrent connections.
     #[must_use]
     pub fn new(router: Router, node_id: NodeId, max_clients: usize) -> Arc<Self> {
-        Arc::new(RedisService {
+        Arc::new(RedisService::empty(router, node_id, Arc::new(Connections::new(max_clients))))
+    }
+
+    /// A new service for a team on the same node.
+    pub(crate) fn for_team(&self, team: Team) -> Arc<Self> {
+        let empty =
+            RedisService::empty(self.router.clone(), self.node_id, self.connections.clone());
+        Arc::new(RedisService { team: Some(team), requests: self.requests.clone(), ..empty })
+    }
+
+    fn empty(router: Router, node_id: NodeId, connections: Arc<Connections>) -> Self {
+        RedisService {
             router,
             node_id,
-            max_clients,
+            connections,
+            team: None,
+            teams: Mutex::default(),
             subscriptions: Subscriptions::default(),
             tracking: Tracking::default(),
             sentinel: Mutex::default(),
@@ -81,10 +90,7 @@ impl RedisService {
             ignored_settings: Mutex::default(),
             traffic: Arc::default(),
             requests: Arc::default(),
-            unavailable: AtomicU64::default(),
-            registry: Mutex::default(),
-            numbers: AtomicU64::new(1),
-        })
+        }
     }
 
     /// Serves one connection until it ends.
@@ -94,8 +100,9 @@ impl RedisService {
         addrs: ConnectionAddrs,
         host: Box<dyn Host>,
     ) {
-        match self.register(addrs) {
+        match self.connections.register(addrs) {
             Some((client, lane)) => {
+                self.traffic.connections.fetch_add(1, Relaxed);
                 let account = self.router.memory().new_account();
                 let session =
                     Box::pin(Session::new(self, client, lane, host, &mut stream, &account).run());
@@ -105,19 +112,22 @@ impl RedisService {
                     () = account.evicted() => {}
                 }
             }
-            None => drop(stream.write_all(b"-ERR max number of clients reached\r\n").await),
+            None => {
+                self.on_rejected();
+                drop(stream.write_all(b"-ERR max number of clients reached\r\n").await);
+            }
         }
     }
 
     /// Rejects new connections, and closes each open one after its current commands.
     pub fn stop(&self) {
-        locked(&self.registry).is_stopped = true;
-        self.clients().iter().for_each(|client| client.kill());
+        self.connections.stop();
     }
 
-    /// Makes blocked, subscribed and tracking clients check their permissions.
-    pub fn on_users_changed(&self) {
-        for client in self.clients() {
+    /// Makes blocked, subscribed and tracking clients check their permissions, and forgets deleted teams.
+    pub fn on_users_changed(&self, has_team: impl Fn(&str) -> bool) {
+        locked(&self.teams).retain(|team| has_team(&team.name));
+        for client in self.connections.clients(|_| true) {
             let state = client.state();
             if state.is_blocked || state.topics > 0 || state.is_tracking {
                 client.notify.notify_one();
@@ -125,21 +135,16 @@ impl RedisService {
         }
     }
 
-    /// The current values of the metrics.
+    /// The current values of the metrics, which include all teams.
     #[must_use]
     pub fn counts(&self) -> ServiceStats {
-        let clients = self.clients();
+        let clients = self.connections.clients(|_| true);
         ServiceStats {
             connections: clients.len() as u64,
             blocked: clients.iter().filter(|client| client.state().is_waiting()).count() as u64,
-            commands: self.traffic.commands.load(Relaxed),
-            unavailable: self.unavailable.load(Relaxed),
+            commands: self.traffic.commands.load(Relaxed) + locked(&self.teams).commands(),
+            unavailable: self.connections.unavailable.load(Relaxed),
         }
-    }
-
-    pub(crate) fn clients(&self) -> Vec<Arc<Client>> {
-        let registry = locked(&self.registry);
-        registry.clients.values().filter(|client| !*client.has_ended.borrow()).cloned().collect()
     }
 
     /// Counts a connection that was closed because there are too many.
@@ -147,32 +152,40 @@ impl RedisService {
         self.traffic.rejected_connections.fetch_add(1, Relaxed);
     }
 
+    /// The clients of this service, and of no other team's.
+    pub(crate) fn clients(&self) -> Vec<Arc<Client>> {
+        self.connections.clients(|client| client.team_id == self.team_id())
+    }
+
     pub(crate) fn client(&self, id: u64) -> Option<Arc<Client>> {
-        locked(&self.registry).clients.get(&id).cloned()
+        self.connections.client(id).filter(|client| client.team_id == self.team_id())
     }
 
     pub(crate) fn next_number(&self) -> u64 {
-        self.numbers.fetch_add(1, Relaxed)
+        self.connections.next_number()
     }
 
-    fn register(&self, addrs: ConnectionAddrs) -> Option<(Arc<Client>, u32)> {
-        let mut registry = locked(&self.registry);
-        if registry.is_stopped || registry.clients.len() >= self.max_clients {
-            self.on_rejected();
-            return None;
+    pub(crate) fn team_id(&self) -> Option<u32> {
+        self.team.as_ref().map(|team| team.id)
+    }
+
+    pub(crate) fn table_name(&self) -> &str {
+        self.team.as_ref().map_or(REDIS_TABLE, |team| &team.table_name)
+    }
+
+    /// Its table, if that is cached.
+    pub(crate) fn last_table(&self) -> Option<Arc<Table>> {
+        let table = self.router.last_keyspace_named(self.table_name());
+        table.filter(|table| self.team.as_ref().is_none_or(|team| team.owns(table)))
+    }
+
+    /// Its table, from the cache if possible. It creates none.
+    pub(crate) async fn table(&self) -> Result<Arc<Table>, TableError> {
+        match (self.last_table(), &self.team) {
+            (Some(table), _) => Ok(table),
+            (None, Some(team)) => Box::pin(team.read_table(&self.router)).await,
+            (None, None) => self.router.keyspace(false).await,
         }
-        self.traffic.connections.fetch_add(1, Relaxed);
-        let lane = registry.free_lanes.pop_first().unwrap_or(registry.clients.len() as u32);
-        registry.last_id += 1;
-        let client = Arc::new(Client::new(registry.last_id, addrs));
-        registry.clients.insert(client.id, client.clone());
-        Some((client, lane))
-    }
-
-    pub(crate) fn unregister(&self, client: &Client, lane: u32) {
-        let mut registry = locked(&self.registry);
-        registry.clients.remove(&client.id);
-        registry.free_lanes.insert(lane);
     }
 }
 

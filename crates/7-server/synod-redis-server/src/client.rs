@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use synod_api::etcd::common_name::CommonName;
+use synod_base::teams;
 use synod_client::audit;
 use synod_net::auth::{AuthSnapshot, Passwords};
 use synod_node::{Identity, Request, RequestError};
@@ -12,6 +13,7 @@ use synod_redis::{Access, Address, Host, ProcessStats, RdbFile, RedisMode};
 use synod_resp::Reply;
 use synod_resp::commands::Spec;
 use synod_state::auth::{AuthQuestion, AuthRefusal, ROOT};
+use synod_tables::REDIS_TABLE;
 use tokio::sync::watch;
 
 use super::acl::record;
@@ -26,6 +28,8 @@ pub(super) struct Client {
     /// Who it is before `AUTH`.
     initial: Identity,
     who: Identity,
+    /// As of the last login.
+    team: Option<String>,
     users: watch::Receiver<AuthSnapshot>,
     /// As of the `users` that were last seen.
     access: Access,
@@ -50,6 +54,7 @@ impl Client {
             server,
             initial: who.clone(),
             who,
+            team: None,
             users,
             access,
             was_admitted: false,
@@ -61,13 +66,19 @@ impl Client {
         client
     }
 
+    fn on_login(&mut self) {
+        self.team = self.users.borrow().team_of(&self.who).map(str::to_owned);
+        self.refresh_access();
+    }
+
     fn refresh_access(&mut self) {
         audit::set_user(&self.who);
-        self.access = permissions::client_access(
-            &self.users.borrow_and_update(),
-            &self.who,
-            self.was_admitted,
-        );
+        let known = self.users.borrow_and_update();
+        // A user who has joined or left a team has its rights in another Redis than this connection's.
+        self.access = match known.team_of(&self.who) == self.team.as_deref() {
+            true => permissions::client_access(&known, &self.who, self.was_admitted),
+            false => Access::Unauthenticated,
+        };
     }
 
     async fn authenticate(&mut self, user: Option<Bytes>, password: Bytes) -> Result<(), Reply> {
@@ -90,7 +101,7 @@ impl Client {
             (Err(RequestError::Forbidden(_)), _) => return Err(Reply::error(WRONG)),
             (Err(error), _) => return Err(not_applied(error)),
         };
-        self.refresh_access();
+        self.on_login();
         Ok(())
     }
 
@@ -159,6 +170,10 @@ impl Host for Client {
         }
     }
 
+    fn team(&self) -> Option<&str> {
+        self.team.as_deref()
+    }
+
     fn log_in(&mut self, user: Option<Bytes>, password: Bytes) -> BoxFuture<'_, Result<(), Reply>> {
         Box::pin(self.authenticate(user, password))
     }
@@ -170,7 +185,7 @@ impl Host for Client {
     fn log_out(&mut self) {
         self.was_admitted = permissions::needs_no_login(&self.users.borrow());
         self.who = self.initial.clone();
-        self.refresh_access();
+        self.on_login();
     }
 
     fn run<'a>(&'a mut self, spec: &'static Spec, args: &'a [Bytes]) -> BoxFuture<'a, Reply> {
@@ -182,6 +197,8 @@ impl Host for Client {
                 Some(command) => {
                     acl::run(server, who, self.db, command, Args::after(2, args)).await
                 }
+                // A team has no file, and the session refuses its `SAVE` and `BGSAVE`.
+                None if spec.name == "lastsave" && self.team.is_some() => Ok(Reply::Int(0)),
                 None if spec.name.ends_with("save") => {
                     Ok(server.rdb_files.run(spec.name, &args[1..]).await)
                 }
@@ -200,15 +217,18 @@ impl Host for Client {
     }
 
     fn persistence(&self) -> Vec<(&'static str, String)> {
-        self.server.rdb_files.info()
+        if self.team.is_some() { Vec::new() } else { self.server.rdb_files.info() }
     }
 
     fn settings(&self) -> Vec<(&'static str, String)> {
-        self.server.rdb_files.settings()
+        if self.team.is_some() { Vec::new() } else { self.server.rdb_files.settings() }
     }
 
     fn rdb_file(&self) -> BoxFuture<'_, Result<RdbFile, Reply>> {
-        Box::pin(self.server.rdb_files.for_transfer())
+        Box::pin(async {
+            let table = self.team().map_or_else(|| REDIS_TABLE.to_owned(), teams::redis_table);
+            self.server.rdb_files.for_transfer(&table).await
+        })
     }
 
     fn process_stats(&self) -> Option<ProcessStats> {
@@ -221,7 +241,7 @@ impl Host for Client {
 
     fn info(&self) -> Vec<(&'static str, String)> {
         let seconds = self.server.started.elapsed().as_secs();
-        vec![
+        let mut lines = vec![
             ("synod_version", env!("CARGO_PKG_VERSION").to_owned()),
             ("synod_node", self.server.name.clone()),
             ("process_id", std::process::id().to_string()),
@@ -231,7 +251,9 @@ impl Host for Client {
             ("tcp_port", self.port.to_string()),
             ("uptime_in_seconds", seconds.to_string()),
             ("uptime_in_days", (seconds / 86_400).to_string()),
-        ]
+        ];
+        lines.extend(self.team.clone().map(|team| ("synod_team", team)));
+        lines
     }
 }
 

@@ -20,9 +20,17 @@ pub(super) const PREFIX: &[u8] = b"synod/redis/";
 /// From one name on, and before another or to the end.
 pub(super) type Span = (Bytes, Option<Bytes>);
 
-/// A user's access to Redis keys through another port. One who was deleted or has a new password must log in
-/// again.
+/// A user's access to the shared Redis keys through another port. One who was deleted or has a new password
+/// must log in again.
 pub fn access(known: &AuthSnapshot, who: &Identity) -> Access {
+    match known.team_of(who) {
+        Some(_) => Access::Some(Permissions::default()),
+        None => own_access(known, who),
+    }
+}
+
+/// Like [`access`], but a member of a team gets its access to the team's keys.
+pub(super) fn own_access(known: &AuthSnapshot, who: &Identity) -> Access {
     match who {
         _ if !known.enabled => Access::All,
         Identity::User { name, proved_at } if known.user(who).is_some() => {
@@ -73,7 +81,7 @@ pub(super) fn needs_no_login(known: &AuthSnapshot) -> bool {
         && record::of(known, DEFAULT_USER).is_none_or(|own| own.is_on && own.accepts_any_password)
 }
 
-/// What the user may do once it has logged in.
+/// What the user may do once it has logged in. For a member of a team, that is in the team's Redis.
 pub(super) fn of_user(known: &AuthSnapshot, name: &str) -> Access {
     let selectors =
         record::of(known, name).map(|own| Arc::new([vec![own.root], own.selectors].concat()));
@@ -81,10 +89,17 @@ pub(super) fn of_user(known: &AuthSnapshot, name: &str) -> Access {
         _ if !known.enabled && name == DEFAULT_USER && selectors.is_none() => Access::All,
         None => Access::Unauthenticated,
         Some(user) if user.roles.contains(ROOT) => Access::All,
+        Some(user) if is_in_team(known, name) && !user.roles.contains(&role_of(name)) => {
+            Access::All
+        }
         Some(user) => {
             Access::Some(Permissions { selectors, ..merged(&granted(known, &user.roles)) })
         }
     }
+}
+
+fn is_in_team(known: &AuthSnapshot, name: &str) -> bool {
+    known.team_of(&Identity::User { name: name.into(), proved_at: known.revision() }).is_some()
 }
 
 /// What these roles were granted.

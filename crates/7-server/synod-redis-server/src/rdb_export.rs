@@ -1,5 +1,5 @@
-//! Writes all Redis keys, as they are at one moment, to an RDB file. The partitions' leaders keep views, and
-//! encode them (`synod-keyspace/src/export.rs`).
+//! Writes the keys of a Redis table, as they are at one moment, to an RDB file. The partitions' leaders keep
+//! views, and encode them (`synod-keyspace/src/export.rs`).
 
 use std::fs::File;
 use std::io;
@@ -12,7 +12,7 @@ use synod_base::disk::MinFreeSpace;
 use synod_base::{Backoff, DecodeError, FormatVersion, Wire};
 use synod_keyspace::export::{Cursor, Request, Response, Source};
 use synod_rdb::{Dialect, FileFrame};
-use synod_tables::{Capture, CapturedPartition, REDIS_TABLE, Router, Scheme, TableError};
+use synod_tables::{Capture, CapturedPartition, Router, Scheme, TableError};
 use thiserror::Error;
 use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::{Instant, sleep};
@@ -40,10 +40,14 @@ pub(crate) enum ExportError {
 
 /// Fills an empty file, and returns its length. It waits for a moment at which no key is partly merged from
 /// another site.
-pub(crate) async fn export(router: &Router, file: Arc<File>) -> Result<u64, ExportError> {
+pub(crate) async fn export(
+    router: &Router,
+    table: &str,
+    file: Arc<File>,
+) -> Result<u64, ExportError> {
     let (deadline, mut backoff) = (Instant::now() + MERGE_TIMEOUT, MERGE_BACKOFF);
     loop {
-        match export_now(router, file.clone()).await {
+        match export_now(router, table, file.clone()).await {
             Err(ExportError::Merging) if Instant::now() < deadline => {
                 sleep(backoff.next_delay()).await
             }
@@ -53,10 +57,11 @@ pub(crate) async fn export(router: &Router, file: Arc<File>) -> Result<u64, Expo
 }
 
 /// Nothing has been written if it fails with `Merging`.
-async fn export_now(router: &Router, file: Arc<File>) -> Result<u64, ExportError> {
-    let capture = router.capture_table(fastrand::u64(..), REDIS_TABLE).await?;
+async fn export_now(router: &Router, table: &str, file: Arc<File>) -> Result<u64, ExportError> {
+    let capture = router.capture_table(fastrand::u64(..), table).await?;
     let export = Export {
         router,
+        table,
         capture: &capture,
         file,
         length: FileFrame::HEADER_BYTES,
@@ -77,6 +82,7 @@ async fn export_now(router: &Router, file: Arc<File>) -> Result<u64, ExportError
 
 struct Export<'a> {
     router: &'a Router,
+    table: &'a str,
     capture: &'a Capture,
     file: Arc<File>,
     length: u64,
@@ -111,7 +117,9 @@ impl Export<'_> {
     /// Everything that the file must have, each with the partition that has it.
     async fn sources(&self) -> Result<Vec<(CapturedPartition, Source)>, ExportError> {
         let tables = self.capture.catalog.tables.iter();
-        let partitions = tables.filter(|table| matches!(table.settings.scheme, Scheme::Slots(_)));
+        let partitions = tables.filter(|own| {
+            own.name == self.table && matches!(own.settings.scheme, Scheme::Slots(_))
+        });
         let partitions = partitions.flat_map(|table| &table.partitions);
         let partitions = Vec::from_iter(partitions.filter_map(|p| self.capture.partition(p.group)));
         let mut responses = Vec::new();

@@ -15,7 +15,7 @@ use futures_util::{StreamExt, stream};
 use synod_net::blocking::run_for_client;
 use synod_redis::RdbFile;
 use synod_resp::Reply;
-use synod_tables::Router;
+use synod_tables::{REDIS_TABLE, Router};
 use tokio::sync::Mutex;
 
 use crate::rdb_export::{ExportError, export};
@@ -65,7 +65,7 @@ impl RdbFiles {
     async fn save(self: Arc<Self>) -> Reply {
         let _writing = self.writing.lock().await;
         let saved = async {
-            let (file, _) = self.write_temporary().await?;
+            let (file, _) = self.write_temporary(REDIS_TABLE).await?;
             let directory = self.directory.clone();
             let finish = move || {
                 file.sync_all()?;
@@ -84,9 +84,9 @@ impl RdbFiles {
     }
 
     /// A file without a name, which is deleted when its chunks are dropped.
-    pub async fn for_transfer(&self) -> Result<RdbFile, Reply> {
+    pub async fn for_transfer(&self, table: &str) -> Result<RdbFile, Reply> {
         let _writing = self.writing.lock().await;
-        let written = self.write_temporary().await;
+        let written = self.write_temporary(table).await;
         self.remove_temporary().await;
         let (file, length) = written.map_err(|error| failure(&error))?;
         let chunks = stream::unfold((file, 0), move |(file, offset)| async move {
@@ -99,12 +99,12 @@ impl RdbFiles {
         Ok(RdbFile { length, chunks: chunks.boxed() })
     }
 
-    async fn write_temporary(&self) -> Result<(Arc<File>, u64), ExportError> {
+    async fn write_temporary(&self, table: &str) -> Result<(Arc<File>, u64), ExportError> {
         let path = self.directory.join(TEMPORARY_NAME);
         let create =
             || File::options().read(true).write(true).create(true).truncate(true).open(path);
         let file = Arc::new(run_for_client(create).await??);
-        Ok((file.clone(), export(&self.router, file).await?))
+        Ok((file.clone(), export(&self.router, table, file).await?))
     }
 
     async fn remove_temporary(&self) {

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use rustix::net::sockopt;
 use synod_api::etcd::common_name::CommonName;
+use synod_base::teams;
 use synod_client::NodeHandle;
 use synod_net::auth::logins::Logins;
 use synod_net::auth::{AuthSnapshot, Passwords};
@@ -102,7 +103,11 @@ impl RedisServer {
             loop {
                 tokio::select! {
                     () = self.port.stopped() => break,
-                    Ok(()) = users.changed() => self.service.on_users_changed(),
+                    Ok(()) = users.changed() => {
+                        let known = users.borrow();
+                        let has_team = |team: &str| known.roles.contains_key(&teams::role(team));
+                        self.service.on_users_changed(has_team);
+                    }
                 }
             }
             self.service.stop();

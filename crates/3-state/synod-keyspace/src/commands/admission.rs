@@ -1,4 +1,4 @@
-//! Whether a write may run, given a move, free disk space, `maxmemory` and `min-replicas-to-write`.
+//! Whether a write may run, given a move, free disk space, a quota, `maxmemory` and `min-replicas-to-write`.
 
 use bytes::Bytes;
 use synod_resp::commands::{self, GROWS, Spec, WRITE};
@@ -21,6 +21,7 @@ pub(super) fn check_writable(db: &Db, flags: u16) -> Result<()> {
     }
     if flags & GROWS != 0 && !db.caller.has_room {
         ensure(!db.is_full, DISK_FULL)?;
+        ensure(!db.caller.exceeds_team_quota, TEAM_QUOTA)?;
         let fits = !db.is_over_quota() || db.eviction.backlog.is_some();
         ensure(fits, "OOM command not allowed when used memory > 'maxmemory'.")?;
     }
@@ -46,6 +47,9 @@ pub(super) fn check_change_fits(db: &Db) -> Result<()> {
     }
     Ok(())
 }
+
+const TEAM_QUOTA: &str =
+    "OOM the team's quota is used up; delete some of its data, or ask for a larger quota";
 
 /// Such changes run until the disk counts as full. The headroom above the reserve covers a turn of them.
 pub(super) const SMALL_CHANGE_BYTES: usize = 1024 * 1024;

@@ -118,6 +118,7 @@ pub(crate) struct Caller {
     pub may_wait: bool,
     /// `CLIENT NO-TOUCH`.
     pub is_no_touch: bool,
+    pub exceeds_team_quota: bool,
     pub is_script: bool,
     /// What `SCRIPT LOAD` stores may be evicted.
     pub loads_for_eval: bool,

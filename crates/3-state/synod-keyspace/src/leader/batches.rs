@@ -116,6 +116,7 @@ impl Leader {
             may_wait,
             loads_for_eval,
             is_no_touch: batch.is_no_touch,
+            exceeds_team_quota: batch.exceeds_team_quota,
             ..Caller::default()
         };
         Ok(())

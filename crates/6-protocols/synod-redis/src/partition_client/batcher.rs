@@ -141,7 +141,7 @@ impl PartitionClient {
             all: batches.into_bytes(),
         });
         let call = Call { partition, partitions: self.partitions(), request }.to_bytes();
-        let answer = self.service.router.serve(self.group(partition), call).await;
+        let answer = self.call_leader(None, partition, call).await;
         let mut answers = match answer.map(Answer::from_bytes) {
             Ok(Ok(Answer::Combined(many))) => Ok(Decoder::new(many.all)),
             // A leader that runs an older version rejects combined calls.

@@ -16,7 +16,7 @@ use synod_base::{Encoder, GroupId, Wire};
 use synod_resp::commands::{self, Spec};
 use synod_resp::partition::{Answer, BUSY, Batch, Call, Executed, Mode, Request, Ticket, TxnId};
 use synod_resp::{Reply, slot};
-use synod_tables::{REDIS_TABLE, Scheme, Table, TableError, Tables};
+use synod_tables::{Table, TableError};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::RedisService;
@@ -52,7 +52,7 @@ pub(crate) struct LockWait {
 impl PartitionClient {
     /// Creates the Redis table if it does not exist.
     pub async fn new(service: &Arc<RedisService>, lane: u32) -> Result<Self, CommandError> {
-        let table = match service.router.last_keyspace() {
+        let table = match service.last_table() {
             Some(table) => table,
             None => {
                 Box::pin(get_or_create_table(service)).await.map_err(TableError::into_retryable)?
@@ -191,6 +191,16 @@ impl PartitionClient {
         self.table.partitions[partition as usize].group
     }
 
+    /// Sends one frame to the partition's leader. The search for it counts from `started_at`, if given.
+    fn call_leader(
+        &self,
+        started_at: Option<Instant>,
+        partition: u32,
+        call: Bytes,
+    ) -> impl Future<Output = Result<Bytes, TableError>> {
+        self.service.router.serve_in(&self.table.name, started_at, self.group(partition), call)
+    }
+
     /// Fetches the remaining replies of a partial answer.
     async fn complete_replies(
         &self,
@@ -300,16 +310,18 @@ fn check_answer(answer: Answer) -> Result<Answer, CommandError> {
 async fn get_or_create_table(service: &RedisService) -> Result<Arc<Table>, TableError> {
     let started_at = Instant::now();
     loop {
-        let error = match service.router.keyspace(false).await {
+        let error = match service.table().await {
             Err(missing @ TableError::NoSuchTable(_)) => {
-                let (table, settings) = (REDIS_TABLE.into(), Scheme::Slots(1).into());
-                let made = service.router.ask(synod_tables::Ask::Create { table, settings }).await;
-                made.err().unwrap_or(missing)
+                service.router.create_keyspace(service.table_name()).await.err().unwrap_or(missing)
             }
             Err(error @ TableError::Unavailable(_)) => error,
             other => return other,
         };
-        if started_at.elapsed() > RETRY_TIMEOUT || error == TableError::NoRoom {
+        let is_refused = matches!(
+            error,
+            TableError::NoRoom | TableError::QuotaExceeded(_) | TableError::Forbidden(_)
+        );
+        if is_refused || started_at.elapsed() > RETRY_TIMEOUT {
             return Err(error);
         }
         sleep(MIN_BACKOFF + started_at.elapsed() / 4).await;
@@ -358,8 +370,8 @@ impl From<TableError> for CommandError {
         match error {
             TableError::Unknown(why) => CommandError::Unknown(why),
             TableError::Unavailable(why) => CommandError::NotExecuted(why),
-            TableError::NoRoom => format!("OOM {error}").into(),
-            TableError::Invalid(why) => format!("ERR {why}").into(),
+            TableError::NoRoom | TableError::QuotaExceeded(_) => format!("OOM {error}").into(),
+            TableError::Invalid(why) | TableError::Forbidden(why) => format!("ERR {why}").into(),
             other => CommandError::NotExecuted(other.to_string()),
         }
     }

@@ -28,7 +28,7 @@ impl PartitionClient {
         partition: u32,
         call: Bytes,
     ) -> Result<Answer, TableError> {
-        let answer = self.service.router.serve_since(Some(started_at), self.group(partition), call);
+        let answer = self.call_leader(Some(started_at), partition, call);
         self.download(partition, decode(answer.await?)?).await
     }
 
@@ -83,7 +83,7 @@ impl PartitionClient {
     }
 
     async fn serve_frame(&self, partition: u32, call: Bytes) -> Result<Answer, TableError> {
-        decode(self.service.router.serve(self.group(partition), call).await?)
+        decode(self.call_leader(None, partition, call).await?)
     }
 }
 

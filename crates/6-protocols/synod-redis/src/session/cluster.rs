@@ -72,7 +72,7 @@ impl Session<'_> {
     /// This node's master, if the connection is to see it as a replica. It does not make the table.
     pub(super) async fn master(&mut self) -> Result<Option<Address>, CommandError> {
         if self.mode != RedisMode::Cluster
-            || matches!(self.service.router.keyspace(false).await, Err(TableError::NoSuchTable(_)))
+            || matches!(self.service.table().await, Err(TableError::NoSuchTable(_)))
         {
             return Ok(None);
         }

@@ -78,7 +78,7 @@ impl Session<'_> {
         all.extend(all.clone().into_iter().map(|(n, is)| (n.replace("listpack", "ziplist"), is)));
         all.extend(self.host.settings().into_iter().map(|(name, is)| (name.into(), is)));
         all.extend(self.service.settings.all());
-        all.insert("maxclients".into(), self.service.max_clients.to_string());
+        all.insert("maxclients".into(), self.service.connections.max_clients.to_string());
         if SETTINGS.into_iter().any(is_wanted) || is_wanted(OLD_BUSY_THRESHOLD) {
             all.extend(
                 partition_stats(&self.partition_client().await?, Vec::new())

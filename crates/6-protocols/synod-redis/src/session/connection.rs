@@ -29,7 +29,7 @@ pub(super) struct Connection<'a> {
     written: usize,
     /// Grows while reads fill it, because the commands of one read share a sync.
     read_bytes: usize,
-    traffic: Arc<Traffic>,
+    pub traffic: Arc<Traffic>,
     /// The client has closed its side of the stream.
     pub is_eof: bool,
 }

@@ -17,11 +17,8 @@ impl Session<'_> {
         // These sections are available without a leader, and while a long command runs.
         let is_local = |word: &Bytes| LOCAL_SECTIONS.iter().any(|name| is(word, name));
         let is_local = !asked.is_empty() && asked.iter().all(is_local);
-        let has_data = !is_local
-            && !matches!(
-                self.service.router.keyspace(false).await,
-                Err(TableError::NoSuchTable(_))
-            );
+        let has_data =
+            !is_local && !matches!(self.service.table().await, Err(TableError::NoSuchTable(_)));
         let (all, synced_replicas) = match has_data {
             false => (Vec::new(), 0),
             true => (

@@ -27,12 +27,12 @@ impl<'a> Partitions<'a> {
 }
 
 pub(super) fn clients(service: &RedisService) -> String {
-    let counts = service.counts();
-    let subscribers = service.clients().iter().filter(|client| client.state().topics > 0).count();
+    let all = service.clients();
+    let subscribers = all.iter().filter(|client| client.state().topics > 0).count();
     lines([
-        ("connected_clients", counts.connections as usize),
-        ("maxclients", service.max_clients),
-        ("blocked_clients", counts.blocked as usize),
+        ("connected_clients", all.len()),
+        ("maxclients", service.connections.max_clients),
+        ("blocked_clients", all.iter().filter(|client| client.state().is_waiting()).count()),
         ("tracking_clients", service.tracking.table().counts()[0]),
         ("pubsub_clients", subscribers),
     ])

@@ -53,6 +53,7 @@ impl Session<'_> {
             "watch" => self.watch(args).await?,
             "hello" => self.hello(args).await?,
             "auth" => self.log_in(args).await?,
+            "reset" => self.reset().await?,
             "wait" => int(&args[0]).and(int(&args[1])).and(self.synced_replicas().await)?.into(),
             // Every acknowledged write is already on these disks.
             "waitaof" => {
@@ -78,7 +79,6 @@ impl Session<'_> {
             }
             ("ping", []) => return Ok(Reply::status("PONG")),
             ("ping" | "echo", [word]) => return Ok(word.clone().into()),
-            ("reset", _) => return Ok(self.reset()),
             ("select", [number]) => {
                 let db = u32::try_from(int(number)?).ok().filter(|db| *db < DATABASES);
                 self.db = db.ok_or("ERR DB index is out of range")?;
@@ -110,7 +110,7 @@ impl Session<'_> {
         Ok(Reply::OK)
     }
 
-    fn reset(&mut self) -> Reply {
+    async fn reset(&mut self) -> Result<Reply, CommandError> {
         self.unsubscribe_all();
         self.set_monitor(false);
         self.stop_tracking();
@@ -118,9 +118,13 @@ impl Session<'_> {
         self.is_no_touch = false;
         (self.transaction, self.watched, self.protocol, self.db, self.replies_to_skip) =
             Default::default();
-        let mut state = self.client.state();
-        (state.name, state.db, state.topics, state.user) = (Bytes::new(), 0, 0, self.host.user());
-        Reply::status("RESET")
+        {
+            let mut state = self.client.state();
+            (state.name, state.db, state.topics, state.user) =
+                (Bytes::new(), 0, 0, self.host.user());
+        }
+        Box::pin(self.follow_login()).await?;
+        Ok(Reply::status("RESET"))
     }
 
     async fn run_on_host(&mut self, spec: &'static Spec, words: &[Bytes]) -> Reply {
@@ -143,6 +147,9 @@ impl Session<'_> {
         self.client.state().user = self.host.user();
         if matches!(&done, Err(Reply::Error(why)) if why.starts_with(b"WRONGPASS")) {
             self.log_failed_login(user.first());
+        }
+        if done.is_ok() {
+            Box::pin(self.follow_login()).await?;
         }
         Ok(done.err().unwrap_or(Reply::OK))
     }
@@ -188,7 +195,7 @@ impl Session<'_> {
         self.protocol = protocol;
         // A connection can be set up even while the leaders are unknown.
         let is_replica = matches!(self.master().await, Ok(Some(_)));
-        Ok(Reply::fields([
+        let mut fields = vec![
             ("server", "redis".into()),
             ("version", REDIS_VERSION.into()),
             ("proto", Reply::Int(if protocol == Protocol::Resp3 { 3 } else { 2 })),
@@ -196,6 +203,8 @@ impl Session<'_> {
             ("mode", self.mode_name().into()),
             ("role", if is_replica { "replica" } else { "master" }.into()),
             ("modules", Reply::Array(Vec::new())),
-        ]))
+        ];
+        fields.extend(self.host.team().map(|team| ("team", team.to_owned().into())));
+        Ok(Reply::fields(fields))
     }
 }

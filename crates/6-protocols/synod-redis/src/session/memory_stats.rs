@@ -15,7 +15,7 @@ impl Session<'_> {
         if sub == "malloc-stats" {
             return Ok(Reply::text("Synod's allocator reports no statistics.".to_owned()));
         }
-        let all = match self.service.router.keyspace(false).await {
+        let all = match self.service.table().await {
             Err(TableError::NoSuchTable(_)) => Vec::new(),
             _ => partition_stats(&self.partition_client().await?, Vec::new()).await?,
         };

@@ -25,6 +25,7 @@ mod sentinel;
 mod sites;
 mod stats;
 mod subscribe;
+mod team;
 mod tracking;
 mod transaction;
 
@@ -55,7 +56,9 @@ type Words = Vec<Bytes>;
 type Command = (&'static Spec, Words);
 
 pub(crate) struct Session<'a> {
+    /// That of the client's team, or else `shared_service`.
     service: Arc<RedisService>,
+    shared_service: Arc<RedisService>,
     client: Arc<Client>,
     lane: u32,
     host: Box<dyn Host>,
@@ -96,6 +99,7 @@ impl<'a> Session<'a> {
         client.state().listener = host.listener();
         let (mode, traffic) = (host.mode(), service.traffic.clone());
         Session {
+            shared_service: service.clone(),
             service,
             client,
             lane,
@@ -122,6 +126,12 @@ impl<'a> Session<'a> {
     }
 
     pub async fn run(mut self) {
+        // A certificate or the listener may have named the user.
+        if self.host.team().is_some()
+            && let Err(error) = Box::pin(self.follow_login()).await
+        {
+            self.write_reply(&error.into());
+        }
         let mut login_deadline = None;
         loop {
             if self.service.tracking.is_active() {
@@ -243,6 +253,9 @@ impl<'a> Session<'a> {
         if !matches!(self.access, Access::All) {
             self.authorize(spec, words)?;
         }
+        if self.service.team.is_some() {
+            team::check_command(spec)?;
+        }
         if self.is_in_subscribed_mode()
             && !name.ends_with("subscribe")
             && !matches!(name, "ping" | "quit" | "reset")
@@ -344,7 +357,7 @@ impl<'a> Session<'a> {
 
     fn error_reply(&self, error: CommandError) -> Reply {
         let is_unavailable = !matches!(error, CommandError::Refused(_));
-        self.service.unavailable.fetch_add(u64::from(is_unavailable), Relaxed);
+        self.service.connections.unavailable.fetch_add(u64::from(is_unavailable), Relaxed);
         error.into()
     }
 
@@ -385,7 +398,7 @@ impl<'a> Session<'a> {
 impl Drop for Session<'_> {
     fn drop(&mut self) {
         self.end();
-        self.service.unregister(&self.client, self.lane);
+        self.service.connections.unregister(&self.client, self.lane);
     }
 }
 

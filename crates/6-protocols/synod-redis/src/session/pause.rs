@@ -76,6 +76,9 @@ impl Session<'_> {
         partition: u32,
         batch: &mut Batch,
     ) -> Result<Answer, CommandError> {
+        if self.service.team.is_some() {
+            Box::pin(self.apply_team_quota(batch)).await;
+        }
         let answer = client.run(partition, batch).await?;
         self.resume(client, Some(partition), batch, answer).await
     }

@@ -5,9 +5,10 @@ use futures_util::StreamExt;
 use synod_resp::Reply;
 use synod_resp::commands::printable;
 
+use super::access::NOAUTH;
 use super::{SYNTAX, Session, is};
-use crate::RdbFile;
 use crate::partition_client::CommandError;
+use crate::{Access, RdbFile};
 
 impl Session<'_> {
     pub(super) fn replconf(&mut self, args: &[Bytes]) -> Result<Reply, CommandError> {
@@ -32,6 +33,10 @@ impl Session<'_> {
                 return Ok(());
             }
         };
+        // The user's team may have been deleted meanwhile, and its name given to another.
+        if self.host.access() == Access::Unauthenticated {
+            return Err(NOAUTH.into());
+        }
         self.is_closing = true;
         self.connection.output.extend_from_slice(format!("${length}\r\n").as_bytes());
         while self.connection.flush().await.is_ok()

@@ -164,6 +164,9 @@ impl Session<'_> {
         *count = length;
         let mut behind = all.split_off(length);
         let mut batch = self.batch(Mode::Each, std::mem::take(all));
+        if self.service.team.is_some() {
+            Box::pin(self.apply_team_quota(&mut batch)).await;
+        }
         let is_short_read =
             length <= MAX_DIRECT_READS && specs[..length].iter().all(|spec| spec.only_reads());
         let direct = match partition.filter(|_| is_short_read) {
@@ -241,9 +244,9 @@ impl Session<'_> {
     /// Whether a script of this node's clients is past the threshold in a partition of these commands, or
     /// in any if they have no keys.
     pub(super) async fn is_busy(&mut self, commands: &[(&Spec, &Words)]) -> bool {
-        let router = &self.service.router;
+        let service = &self.service;
         let wants = |group| {
-            let Some(table) = router.last_keyspace() else { return false };
+            let Some(table) = service.last_table() else { return false };
             let all = &table.partitions;
             let mut keys = commands.iter().flat_map(|(spec, words)| spec.keys_in(words)).peekable();
             keys.peek().is_none()
@@ -251,13 +254,15 @@ impl Session<'_> {
                     all[slot::partition_of(key, all.len() as u32) as usize].group == group
                 })
         };
-        self.service.scripts.is_busy(router, wants).await
+        service.scripts.is_busy(&service.router, service.table_name(), wants).await
     }
 
     /// `SCRIPT KILL` and `FUNCTION KILL`. A script's writes are rolled back, so any script can be killed.
     pub(super) async fn kill_scripts(&mut self, out: &mut Vec<u8>) -> Result<(), CommandError> {
         let table = self.partition_client().await?.table;
-        let requests = table.partitions.iter().map(|own| self.service.router.interrupt(own.group));
+        let router = &self.service.router;
+        let requests =
+            table.partitions.iter().map(|own| router.interrupt_in(&table.name, own.group));
         let results = join_all(Vec::from_iter(requests)).await;
         if !results.iter().any(|result| matches!(result, Ok(true))) {
             results.into_iter().try_for_each(|result| result.map(drop))?;

@@ -56,9 +56,14 @@ impl Transaction {
 
 impl Session<'_> {
     pub(super) async fn watch(&mut self, names: &[Bytes]) -> Result<Reply, CommandError> {
-        // A client may ignore an error from `WATCH`. No leader has term 0, so its `EXEC` fails.
-        let never = Watched { key: (0, Bytes::new()), mark: TermSeq { term: 0, count: 0 } };
-        self.register_watches(names).await.inspect_err(|_| self.watched = vec![never])
+        // A client may ignore an error from `WATCH`.
+        self.register_watches(names).await.inspect_err(|_| self.fail_next_exec())
+    }
+
+    pub(super) fn fail_next_exec(&mut self) {
+        // No leader has term 0.
+        self.watched =
+            vec![Watched { key: (0, Bytes::new()), mark: TermSeq { term: 0, count: 0 } }];
     }
 
     async fn register_watches(&mut self, names: &[Bytes]) -> Result<Reply, CommandError> {
@@ -114,6 +119,9 @@ impl Session<'_> {
         let partition_client = self.partition_client().await?;
         self.broadcast_scripts(&partition_client, &sent).await?;
         let mut batch = self.batch(Mode::Exec(watched), sent);
+        if self.service.team.is_some() {
+            Box::pin(self.apply_team_quota(&mut batch)).await;
+        }
         let partition = partition_client.common_partition(keys.iter().map(|key| &key.1));
         let answer = match partition {
             Some(partition) => partition_client.run(partition, &mut batch).await?,

@@ -86,7 +86,7 @@ async fn poll(client: PartitionClient, index: u32) {
             tracking.table().invalidate_all();
             sleep(RETRY_INTERVAL).await;
         }
-        let newer = client.service.router.last_keyspace().filter(|table| {
+        let newer = client.service.last_table().filter(|table| {
             table.partitions.iter().all(|partition| partition.group != client.group(index))
         });
         if let Some(table) = &newer {

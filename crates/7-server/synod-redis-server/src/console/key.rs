@@ -26,7 +26,7 @@ struct Collection<'a> {
 }
 
 pub(super) async fn show(request: &PageRequest) -> Result<Page, PageError> {
-    let (viewer, key) = (&Viewer::of(request)?, &request.fields.key("key")?);
+    let (viewer, key) = (&Viewer::of(request).await?, &request.fields.key("key")?);
     let metadata = viewer.metadata(key).await?.ok_or_else(not_found)?;
     let length = length(viewer, key, &metadata.kind).await?;
     let [kind, bytes, expires] = metadata.cells();
@@ -65,7 +65,7 @@ pub(super) async fn show(request: &PageRequest) -> Result<Page, PageError> {
 }
 
 pub(super) async fn download(request: &PageRequest) -> Result<Page, PageError> {
-    let (viewer, key) = (Viewer::of(request)?, request.fields.key("key")?);
+    let (viewer, key) = (Viewer::of(request).await?, request.fields.key("key")?);
     if viewer.metadata(&key).await?.ok_or_else(not_found)?.kind != "string" {
         return Err(PageError::invalid("Only a string can be downloaded."));
     } else if length(&viewer, &key, "string").await? > MAX_DOWNLOAD_BYTES {

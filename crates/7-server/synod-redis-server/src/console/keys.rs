@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use synod_base::readable::{count, counted, size};
+use synod_base::teams;
 use synod_console::data::{key_link, stored_in};
 use synod_console::widgets::{ROWS, aside, card, input, next_page, search, select, table};
 use synod_console::{Link, Page, PageError, PageRequest, Summary};
@@ -16,14 +17,15 @@ use super::viewer::Viewer;
 pub(super) const PATH: &str = "/console/redis";
 
 pub(super) async fn summary(request: &PageRequest) -> Result<Option<Summary>, PageError> {
-    let stored = stored_in(request, REDIS_TABLE).await?;
+    let of_team = request.rights(&|known, who| known.team_of(who).map(teams::redis_table));
+    let stored = stored_in(request, of_team.as_deref().unwrap_or(REDIS_TABLE)).await?;
     Ok(stored.map(|(keys, bytes)| {
         Summary::new(counted(keys as usize, "key"), format!("{} stored", size(bytes)))
     }))
 }
 
 pub(super) async fn list(request: &PageRequest) -> Result<Page, PageError> {
-    let (viewer, pattern) = (Viewer::of(request)?, request.fields.text("pattern"));
+    let (viewer, pattern) = (Viewer::of(request).await?, request.fields.text("pattern"));
     if !request.is_current {
         return Ok(Page::notice(
             "Redis keys",

@@ -14,6 +14,8 @@ use synod_resp::limits::DATABASES;
 use synod_resp::partition::Permissions;
 use synod_resp::{Reply, commands, number};
 
+use crate::permissions;
+
 pub(super) struct Viewer {
     pub db: u32,
     inspector: Arc<Inspector>,
@@ -30,8 +32,11 @@ pub(super) struct KeyMetadata {
 }
 
 impl Viewer {
-    pub fn of(request: &PageRequest) -> Result<Viewer, PageError> {
-        let permissions = match request.rights(&crate::access) {
+    pub async fn of(request: &PageRequest) -> Result<Viewer, PageError> {
+        let (access, team) = request.rights(&|known, who| {
+            (permissions::own_access(known, who), known.team_of(who).map(str::to_owned))
+        });
+        let permissions = match access {
             Access::All => None,
             Access::Some(own) if own.has_some_key(Need::Read) => Some(own),
             _ => return Err(PageError::denied()),
@@ -40,7 +45,11 @@ impl Viewer {
         if db >= DATABASES {
             return Err(PageError::invalid(format!("The databases are 0 to {}.", DATABASES - 1)));
         }
-        let viewer = Viewer { db, inspector: request.extension()?, permissions };
+        let mut inspector: Arc<Inspector> = request.extension()?;
+        if let Some(team) = team {
+            inspector = Arc::new(inspector.of_team(&team).await.map_err(PageError::unavailable)?);
+        }
+        let viewer = Viewer { db, inspector, permissions };
         if db != 0 {
             viewer.require_any(&["select"], None)?;
         }

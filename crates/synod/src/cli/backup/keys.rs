@@ -10,13 +10,15 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use synod::client::{ClientError, Kv, Remote, RequestError};
 use synod::kv::{Change, PutRequest, Refusal};
-use synod_base::Revision;
+use synod_base::{Revision, teams};
+use synod_resp::Reply;
 use synod_server::{ExtractError, ExtractedKey, ExtractedKeys, extract_redis_keys};
+use synod_tables::REDIS_TABLE;
 
 use super::copy::PartCopy;
 use super::key_selection::{CONSUL_PREFIX, KeySelection, NewName};
 use crate::cli::Outcome;
-use crate::cli::connect::block_on;
+use crate::cli::connect::{Cluster, block_on};
 use crate::cli::failure::Failure;
 use crate::cli::import::{Address, Connection, ProgressMeter, Reason, Summary, Target};
 use crate::cli::output::count;
@@ -27,18 +29,58 @@ pub struct KeyRestore<'a> {
     pub replace: bool,
 }
 
+/// Whose Redis keys are restored, and where to.
+pub struct RedisRestore {
+    to: Address,
+    /// `None` for the shared keys.
+    team: Option<String>,
+}
+
+impl RedisRestore {
+    /// Without a team, it takes that of the URL's user. Reading a backup can take long, so a wrong address or
+    /// password is reported here.
+    pub fn prepare(url: &str, team: Option<&str>, cluster: &Cluster) -> Result<Self, Failure> {
+        let to = Address::parse("target", url, cluster.access.read()?, cluster.timeout)?;
+        let mut connection = Connection::open(&to)?;
+        let team = match team {
+            Some(name) => Some(name.to_owned()),
+            None => team_of(&mut connection)?,
+        };
+        Ok(RedisRestore { to, team })
+    }
+
+    /// The table in the backup that has the keys.
+    pub fn table(&self) -> String {
+        self.team.as_deref().map_or_else(|| REDIS_TABLE.to_owned(), teams::redis_table)
+    }
+}
+
+/// Asks with `HELLO`, because no ACL rule can deny it.
+fn team_of(connection: &mut Connection) -> Result<Option<String>, Failure> {
+    let fields = match connection.call(&["HELLO"])? {
+        Reply::Array(fields) => fields,
+        // Redis 5 has neither the command nor teams.
+        Reply::Error(why) if why.starts_with(b"ERR unknown command") => Vec::new(),
+        other => return Err(connection.unexpected("HELLO", &other)),
+    };
+    Ok(fields.chunks(2).find_map(|field| match field {
+        [Reply::Bulk(name), Reply::Bulk(team)] if name == "team" => {
+            Some(String::from_utf8_lossy(team).into_owned())
+        }
+        _ => None,
+    }))
+}
+
 /// Returns `None` for a key that is not selected.
 type Rename<'a> =
     &'a dyn Fn(&ExtractedKeys, &ExtractedKey) -> Result<Option<NewName>, ExtractError>;
 
 impl KeyRestore<'_> {
-    pub fn redis(&self, url: &str) -> Outcome {
+    pub fn redis(&self, RedisRestore { to, team }: &RedisRestore) -> Outcome {
         let copy = &self.copy;
-        let to = Address::parse("target", url, copy.cluster.access.read()?, copy.cluster.timeout)?;
-        // Reading a backup can take long, so a wrong address or password is reported first.
-        Connection::open(&to)?;
-        let mut file = copy.extract(|into| extract_redis_keys(copy.reader()?, into))?;
-        let mut target = Target::new(Connection::open(&to)?, self.replace);
+        let mut file =
+            copy.extract(|into| extract_redis_keys(copy.reader()?, team.as_deref(), into))?;
+        let mut target = Target::new(Connection::open(to)?, self.replace);
         let outcome = self.write_redis(&mut file, &mut target);
         self.report("Redis", &target.summary, outcome)
     }

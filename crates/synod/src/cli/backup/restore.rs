@@ -17,7 +17,7 @@ use super::copy::PartCopy;
 use super::directory::restore_directory;
 use super::draft::Names;
 use super::key_selection::KeySelection;
-use super::keys::KeyRestore;
+use super::keys::{KeyRestore, RedisRestore};
 use super::moment::{Moment, parse_time, restore_failure, time_text};
 use super::queue::restore_queue;
 use super::table::restore_table;
@@ -106,6 +106,9 @@ pub struct Restore {
     /// space of all Redis keys in TMPDIR
     #[arg(long, value_name = "URL", group = "part")]
     redis: Option<String>,
+    /// With --redis: read the keys of this team [default: the team of the URL's user, if it has one]
+    #[arg(long, value_name = "NAME", requires = "redis")]
+    team: Option<String>,
     /// Restore only keys of the key-value store, except those with a lease or under synod/; needs
     /// twice the store's space in TMPDIR
     #[arg(long, group = "part")]
@@ -158,23 +161,25 @@ impl Restore {
                 "the name {REDIS_TABLE} is that of Redis's keys"
             )));
         }
+        let prepare = |url| RedisRestore::prepare(url, self.team.as_deref(), &self.cluster);
+        let redis = self.redis.as_deref().map(prepare).transpose()?;
         let file =
             self.moment()?.map(|moment| moment.write_file(self.needed_kinds())).transpose()?;
         if let Some(file) = &file {
             (self.backup, self.key_file) = (file.path.clone(), KeyFile { key_file: None });
         }
         if self.replace && !self.partial {
-            self.backup = self.find_complete()?;
+            self.backup = self.find_complete(redis.as_ref())?;
         }
-        self.restore_part()
+        self.restore_part(redis.as_ref())
     }
 
     /// Returns the path of the backup, unless it lacks something of the part to restore.
-    fn find_complete(&self) -> Result<String, Failure> {
+    fn find_complete(&self, redis: Option<&RedisRestore>) -> Result<String, Failure> {
         let (reader, path, _) = open(&self.backup, self.key_file.read()?)?;
         let topic = self.topic.as_ref().map(|name| Kind::Topic.catalog_name(name));
         let queue = self.queue.as_ref().map(|name| format!("{QUEUE_PREFIX}{name}"));
-        let name = self.table.clone().or(topic).or(queue);
+        let name = self.table.clone().or(topic).or(queue).or(redis.map(RedisRestore::table));
         let gaps = reader.manifest.gaps_of(|table| match &name {
             Some(name) => table.name == *name,
             None => self.needed_kinds().contains(&table.kind()),
@@ -211,7 +216,7 @@ impl Restore {
         }
     }
 
-    fn restore_part(&self) -> Outcome {
+    fn restore_part(&self, redis: Option<&RedisRestore>) -> Outcome {
         let names = |source| {
             let target = self.new_name.as_deref().unwrap_or(source);
             Names { source, target, replace: self.replace, in_place: self.in_place }
@@ -224,11 +229,11 @@ impl Restore {
             (_, Some(topic), ..) => restore_topic(&copy()?, names(topic), self.keep_records),
             (.., Some(directory), _) => restore_directory(&copy()?, names(directory)),
             (.., Some(queue)) => restore_queue(&copy()?, names(queue)),
-            _ => self.restore_keys(copy()?),
+            _ => self.restore_keys(copy()?, redis),
         }
     }
 
-    fn restore_keys(&self, copy: PartCopy<'_>) -> Outcome {
+    fn restore_keys(&self, copy: PartCopy<'_>, redis: Option<&RedisRestore>) -> Outcome {
         if self.new_name.is_some() && self.prefix.is_none() {
             let why = "for keys, --as needs the --prefix that it replaces, which may be ''";
             return Err(Failure::WrongUse(why.into()));
@@ -242,8 +247,8 @@ impl Restore {
         let (databases, new_database) = (&self.database, self.to_database);
         let selection = KeySelection { prefix, new_prefix, databases, new_database };
         let restore = KeyRestore { copy, selection, replace: self.replace };
-        match &self.redis {
-            Some(url) => restore.redis(url),
+        match redis {
+            Some(redis) => restore.redis(redis),
             None if self.consul => restore.consul(),
             None => restore.etcd(),
         }
