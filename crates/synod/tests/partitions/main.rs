@@ -22,6 +22,7 @@ mod redis_objects;
 mod redis_pause;
 mod redis_rdb;
 mod redis_sentinel;
+mod redis_teams;
 mod redis_threads;
 mod redis_topology;
 mod released_shards;
