@@ -62,7 +62,7 @@ fn run_twice(name: &str, commands: impl Fn(&str) -> Option<(Option<Command>, Com
     fill(&mut noisy);
     start_endless_script(&mut noisy, &mut observer);
     wait_for_rounds(&mut senders);
-    talk(&mut observer, "PING -> BUSY\nSCRIPT KILL -> OK");
+    talk(&mut observer, "GET page:19 -> BUSY\nSCRIPT KILL -> OK");
 
     std::fs::write(&stop_file, "").unwrap();
     for sender in &mut senders {
