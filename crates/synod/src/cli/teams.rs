@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
 use hyper::{Method, StatusCode};
-use ring::rand::{SystemRandom, generate};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use synod::client::{ClientError, RequestError};
@@ -264,8 +263,9 @@ async fn state_of(api: &Api, name: &str) -> Result<Option<String>, Failure> {
 
 /// It has only letters and digits, so it needs no quoting in a shell or a URL.
 fn random_password() -> Result<String, Failure> {
-    let failed = |_| Failure::Failed("the system's random number generator has failed".into());
-    let bytes: [u8; 16] = generate(&SystemRandom::new()).map_err(failed)?.expose();
+    let mut bytes = [0; 16];
+    getrandom::fill(&mut bytes)
+        .map_err(|error| Failure::Failed(format!("cannot generate a password: {error}")))?;
     Ok(format!("{:032x}", u128::from_be_bytes(bytes)))
 }
 
