@@ -115,7 +115,8 @@ impl Node {
             Read::Txn(_, txn) => auth.check_txn(who, txn, kv),
             Read::Leases(_) => {
                 auth.check_known(who)?;
-                if auth.check_root(who).is_ok() {
+                // A team's list is filtered instead.
+                if auth.check_root(who).is_ok() || auth.team_of(who).is_some() {
                     return Ok(());
                 }
                 kv.leases().try_for_each(|(id, _)| auth.check_lease(who, id, Access::Read, kv))

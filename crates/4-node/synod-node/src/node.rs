@@ -146,6 +146,8 @@ pub(crate) struct IoState {
     pub control_writes: ControlWrites,
     /// In bytes, for each team with a quota.
     pub team_key_limits: BTreeMap<String, u64>,
+    /// For each team that is at its limit, the size at which its allowance beyond that is used up.
+    pub team_key_ceilings: BTreeMap<String, u64>,
     pub lag: Lag,
     pub full_disk_transfer: FullDiskTransfer,
 
@@ -274,6 +276,7 @@ impl Node {
             was_over_quota: false,
             control_writes: ControlWrites::default(),
             team_key_limits: BTreeMap::new(),
+            team_key_ceilings: BTreeMap::new(),
             lag: Lag::default(),
             full_disk_transfer: FullDiskTransfer::default(),
             send: Vec::new(),

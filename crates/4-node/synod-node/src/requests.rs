@@ -347,8 +347,7 @@ impl Node {
                 }
             },
             Read::Leases(token) => {
-                let ids = self.state.kv.leases().map(|(id, _)| id).collect();
-                (token, Ok(Response::LeaseList(ids)))
+                (token, Ok(Response::LeaseList(self.visible_leases(self.identities.of(token)))))
             }
             Read::Members(token) => {
                 (token, Ok(Response::Members { members: self.members(), subject: None }))

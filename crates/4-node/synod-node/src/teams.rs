@@ -1,11 +1,12 @@
-//! The rules for a team's keys: its quota, and that it does not see the history of an earlier owner.
+//! The rules for a team's keys: its quota, and that it sees neither other leases nor an earlier owner's
+//! history.
 //!
-//! The node that receives a request applies both, before anything is proposed. The router of that node knows
+//! The node that receives a request applies them, before anything is proposed. The router of that node knows
 //! the size of the team's other data, and sets the limit for its keys (`synod-tables/src/router/quotas.rs`).
 
 use synod_base::teams::owner_of_key;
 use synod_base::{LeaseId, Revision};
-use synod_state::auth::Identity;
+use synod_state::auth::{Access, Identity};
 use synod_state::kv::{Command, KeyRange, PutRequest, TxnOp, TxnRequest};
 
 use crate::cancellations::cancellation_bytes;
@@ -27,18 +28,35 @@ impl Node {
         for put in puts_of(command).into_iter().filter(|put| is_limited(writer_is_node, put)) {
             let Some(team) = owner_of_key(&put.key) else { continue };
             let Some(limit) = self.io.team_key_limits.get(team) else { continue };
+            let Some(used) = self.state.kv.team_bytes(team) else { continue };
             added += (put.key.len() + put.value.len()) as u64;
-            if self.state.kv.team_bytes(team).is_some_and(|used| used + added > *limit)
-                && cancellation_bytes(command).is_none()
-            {
-                return Err(RequestError::DiskFull);
+            let ceilings = &mut self.io.team_key_ceilings;
+            if used + added <= *limit {
+                ceilings.remove(team);
+            } else if cancellation_bytes(command).is_none() {
+                let allowance = MIN_ALLOWANCE_BYTES.max(used / 2);
+                let ceiling = *ceilings.entry(team.into()).or_insert(used + allowance);
+                if !changes_state(put, command) || used + added > ceiling {
+                    return Err(RequestError::DiskFull);
+                }
             }
         }
         Ok(())
     }
 
-    /// Moves a member's reads of its team's keys from before the team's creation to that moment, at which the
-    /// prefix was empty.
+    /// A lease has no owner, so a member of a team sees only those whose keys it may read.
+    pub(crate) fn visible_leases(&self, who: &Identity) -> Vec<LeaseId> {
+        let (auth, kv) = (&self.state.auth, &self.state.kv);
+        let sees_all = auth.team_of(who).is_none() || auth.check_root(who).is_ok();
+        let visible = kv.leases().filter(|(id, lease)| {
+            sees_all
+                || (!lease.keys.is_empty() && auth.check_lease(who, *id, Access::Read, kv).is_ok())
+        });
+        visible.map(|(id, _)| id).collect()
+    }
+
+    /// Moves a read of a team's keys from before the team's creation to that moment, at which the prefix was
+    /// empty.
     pub(crate) fn hide_earlier_owners(&self, who: &Identity, request: &mut Request) {
         match request {
             Request::Range { request, .. } | Request::RangeInParts { request, .. } => {
@@ -65,22 +83,34 @@ impl Node {
     pub(crate) fn raise_revision(&self, who: &Identity, range: &KeyRange, revision: &mut Revision) {
         if *revision > Revision(0)
             && let Some(team) = owner_of_key(&range.key)
-            && self.state.auth.team_of(who) == Some(team)
             && let Some(since) = self.state.kv.team_since(team)
+            && !self.state.auth.reads_earlier_owners(who, team)
         {
             *revision = since.max(*revision);
         }
     }
 }
 
-/// A team at its quota must still be able to empty its queues, cancel its jobs and stay registered. Nodes
-/// keep the records of those going, but they also write Consul's keys and the outputs of jobs for clients.
+/// Nodes keep their records of a team's objects going at its quota. But they also write Consul's keys and the
+/// outputs of jobs for clients.
 fn is_limited(writer_is_node: bool, put: &PutRequest) -> bool {
-    if !put.key.starts_with(b"synod/") || put.key.starts_with(b"synod/consul/kv/") {
-        return !(writer_is_node && put.ignore_value);
-    }
-    let is_registration = put.lease != LeaseId::NONE && put.value.len() <= MAX_REGISTRATION_BYTES;
-    !writer_is_node && !is_registration && (put.ignore_value || !put.value.is_empty())
+    let is_record = put.key.starts_with(b"synod/") && !put.key.starts_with(b"synod/consul/kv/");
+    !(writer_is_node && (is_record || put.ignore_value))
 }
 
-const MAX_REGISTRATION_BYTES: usize = 4096;
+/// Whether a put may use a team's allowance beyond its quota. With that, the team can still empty its queues,
+/// cancel its jobs, report its health and release its locks.
+fn changes_state(put: &PutRequest, command: &Command) -> bool {
+    let deletes = |op: &TxnOp| matches!(op, TxnOp::DeleteRange(_));
+    let replaces_record = matches!(command, Command::Txn(txn) if txn.success.iter().any(deletes));
+    put.key.starts_with(b"synod/")
+        && put.key.len() + put.value.len() <= MAX_STATE_BYTES
+        && !put.ignore_value
+        && (put.lease != LeaseId::NONE
+            || put.value.is_empty()
+            || put.key.starts_with(b"synod/services/")
+            || replaces_record)
+}
+
+const MAX_STATE_BYTES: usize = 4096;
+const MIN_ALLOWANCE_BYTES: u64 = 256 * 1024;

@@ -7,6 +7,7 @@ use crate::spec::JobSpec;
 use crate::stores::Stores;
 use std::ffi::OsString;
 use std::path::PathBuf;
+use synod_base::teams;
 
 pub(crate) const PASSES_SUFFIX: &str = ".passes";
 
@@ -49,7 +50,10 @@ impl<'a> PassFolder<'a> {
         store.check(spec)?;
         store.check_absent(&spec.output)?;
         let (parent, name) = output.trim_end_matches('/').rsplit_once('/').unwrap_or_default();
-        let path = PathBuf::from(format!("{parent}/.{name}{PASSES_SUFFIX}"));
+        // In the root, a team may write only the names that start with its prefix.
+        let is_teams = parent.ends_with(":/") && teams::owner(name.as_bytes()).is_some();
+        let dot = if is_teams { "" } else { "." };
+        let path = PathBuf::from(format!("{parent}/{dot}{name}{PASSES_SUFFIX}"));
         store.claim(&path, None)?;
         Ok(PassFolder { path, store: store.directories() })
     }

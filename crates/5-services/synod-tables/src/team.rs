@@ -39,8 +39,8 @@ pub fn owner_of_table(name: &str) -> Option<&str> {
     if let Some(team) = name.strip_prefix(REDIS_TABLE_PREFIX) {
         return Some(team);
     }
-    let own = name.strip_prefix(TOPIC_PREFIX).or_else(|| name.strip_prefix(QUEUE_PREFIX));
-    teams::owner(own.unwrap_or(name).as_bytes())
+    let bare = name.strip_prefix(TOPIC_PREFIX).or_else(|| name.strip_prefix(QUEUE_PREFIX));
+    teams::owner(bare.unwrap_or(name).as_bytes())
 }
 
 impl Records {

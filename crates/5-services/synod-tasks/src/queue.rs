@@ -7,7 +7,6 @@ use serde::Serialize;
 use synod_base::FormatVersion;
 use synod_client::ids::Uuids;
 use synod_client::{ClientError, Happened, Kv};
-use synod_request::tasks::QueueCall;
 use synod_tables::QueueLayout;
 use thiserror::Error;
 use tokio::time::Instant;
@@ -185,7 +184,7 @@ impl<K: Kv> Queue<K> {
     async fn store(&self, task: TaskRecord) -> Result<bool, TaskError> {
         for _ in 0..MAX_PASSES {
             if let Some(is_new) =
-                self.partitions.add(vec![to_queued(task.clone())], self.now()).await?
+                self.partitions.add(vec![to_queued(task.clone())], self.now(), false).await?
             {
                 return Ok(is_new);
             }
@@ -194,9 +193,7 @@ impl<K: Kv> Queue<K> {
             }
             self.partitions.forget_storage();
         }
-        // If the node refuses the call, this tells why.
-        self.partitions.call(QueueCall::Open).await?;
-        Err(keeps_moving())
+        self.partitions.add(vec![to_queued(task)], self.now(), true).await?.ok_or_else(keeps_moving)
     }
 
     /// `None` if the task belongs in the partitions.
@@ -316,7 +313,7 @@ impl<K: Kv> Queue<K> {
     async fn write_bundle(&self, tasks: &[TaskRecord], now: u64) -> Result<(), TaskError> {
         for _ in 0..MAX_PASSES {
             let queued = tasks.iter().cloned().map(to_queued).collect();
-            if self.partitions.add(queued, now).await?.is_some()
+            if self.partitions.add(queued, now, false).await?.is_some()
                 || self.submit_to_partition(tasks).await?
             {
                 return Ok(());
@@ -328,8 +325,8 @@ impl<K: Kv> Queue<K> {
             }
             self.partitions.forget_storage();
         }
-        self.partitions.call(QueueCall::Open).await?;
-        Err(keeps_moving())
+        let queued = tasks.iter().cloned().map(to_queued).collect();
+        self.partitions.add(queued, now, true).await?.map(drop).ok_or_else(keeps_moving)
     }
 
     pub(crate) fn build_task(

@@ -7,7 +7,7 @@ use synod_topic_coordinator::{Call, Transaction};
 
 use crate::broker::{Broker, or_empty};
 
-/// The IDs that the coordinator has with a team's prefix.
+/// The IDs that the coordinator has with a team's prefix, and those of the jobs that write to its topics.
 #[derive(Debug)]
 pub struct TeamIds {
     pub groups: Vec<String>,
@@ -20,7 +20,9 @@ impl Broker {
     pub async fn ids_of_team(&self, team: &str) -> Result<TeamIds, ErrorCode> {
         let groups: Vec<ListedGroup> = or_empty(self.coordinate(Call::ListGroups).await)?;
         let txns: Vec<Transaction> = or_empty(self.coordinate(Call::ListTxns(None)).await)?;
-        let is_own = |id: &String| owner(id.as_bytes()) == Some(team);
+        let is_own = |id: &String| {
+            owner(id.strip_prefix("synod-jobs/").unwrap_or(id).as_bytes()) == Some(team)
+        };
         Ok(TeamIds {
             groups: groups.into_iter().map(|group| group.group_id).filter(is_own).collect(),
             txns: txns.into_iter().map(|txn| txn.id).filter(is_own).collect(),

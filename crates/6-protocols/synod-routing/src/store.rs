@@ -65,7 +65,7 @@ impl<K: Kv> RouteStore<K> {
 
     /// The version that gateways are to use.
     pub async fn current(&self) -> Result<Version, StoreError> {
-        CurrentRoutes(self.0.get(keys::ROUTES).await?.1).version()
+        CurrentRoutes(self.0.get(keys::ROUTES.to_owned()).await?.1).version()
     }
 
     /// A version that is still kept.

@@ -12,8 +12,7 @@ use synod_files::objects::{
     without_draft_prefix,
 };
 use synod_files::{
-    Call, Commit, Condition, FileError, List, PERMISSION_PREFIX, Rename, Transport,
-    directory_prefix,
+    Call, Commit, Condition, FileError, PERMISSION_PREFIX, Rename, Transport, directory_prefix,
 };
 use synod_node::{Identity, RequestError};
 use synod_state::auth::Access::{self, Read, Write};
@@ -58,7 +57,7 @@ impl Authorized {
             call.check()?;
             if let Err(denial) = self.authorize(call).await {
                 if let Call::List(list) = call
-                    && self.narrow_to_team(list)
+                    && self.narrow_to_team(&mut list.prefix)
                 {
                     return self.authorize(call).await.map(|()| Admission::Unchanged);
                 }
@@ -82,15 +81,23 @@ impl Authorized {
         };
         match authorized {
             Ok(()) => Ok(Admission::Unchanged),
-            Err(denial) => self.admit_addition_of_object(call, denial).await,
+            Err(denial) => {
+                if let ObjectCall::Query(query) = call
+                    && let ObjectQuery::List(list) = query
+                    && self.narrow_to_team(&mut list.prefix)
+                {
+                    return self.authorize_query(query).await.map(|()| Admission::Unchanged);
+                }
+                self.admit_addition_of_object(call, denial).await
+            }
         }
     }
 
     /// Limits a listing of the root to the names of the sender's team. Returns whether it has.
-    fn narrow_to_team(&self, list: &mut List) -> bool {
+    fn narrow_to_team(&self, prefix: &mut String) -> bool {
         let users = self.server.users.borrow();
-        let team = users.team_of(&self.who).filter(|_| list.prefix.is_empty());
-        team.map(|team| list.prefix = synod_base::teams::prefix(team)).is_some()
+        let team = users.team_of(&self.who).filter(|_| prefix.is_empty());
+        team.map(|team| *prefix = synod_base::teams::prefix(team)).is_some()
     }
 
     /// Whether the sender is a current user, or need not be one.

@@ -97,9 +97,10 @@ pub fn resolve_protected(
 ) -> Result<Vec<SocketAddr>, BindError> {
     let is_tls = tls.is_for(url);
     if tls.is_on() && !is_tls && wanted != Protection::None {
+        let address = url.split_once("://").map_or(url, |(_, address)| address);
         tracing::warn!(
-            "{url} does not use TLS although a certificate is configured; use https:// to \
-             enable it"
+            "{address} does not use TLS although a certificate is configured; the scheme of its \
+             listen address decides that"
         );
     }
     let may_be_open = match wanted {

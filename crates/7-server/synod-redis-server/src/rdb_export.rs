@@ -117,8 +117,8 @@ impl Export<'_> {
     /// Everything that the file must have, each with the partition that has it.
     async fn sources(&self) -> Result<Vec<(CapturedPartition, Source)>, ExportError> {
         let tables = self.capture.catalog.tables.iter();
-        let partitions = tables.filter(|own| {
-            own.name == self.table && matches!(own.settings.scheme, Scheme::Slots(_))
+        let partitions = tables.filter(|table| {
+            table.name == self.table && matches!(table.settings.scheme, Scheme::Slots(_))
         });
         let partitions = partitions.flat_map(|table| &table.partitions);
         let partitions = Vec::from_iter(partitions.filter_map(|p| self.capture.partition(p.group)));

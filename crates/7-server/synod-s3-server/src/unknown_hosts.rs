@@ -1,7 +1,8 @@
 //! Decides whether a host name that no setting lists starts with a bucket.
 //!
-//! `NAME.localhost` means the bucket NAME if that exists. Any other name that starts with a bucket is
-//! refused: its client probably means that bucket, so reading one from the path would reach other objects.
+//! `NAME.localhost` means the bucket NAME, whether or not that exists, unless it may name the service itself.
+//! Any other name that starts with a bucket is refused: its client probably means that bucket, so reading
+//! one from the path would reach other objects.
 
 use std::collections::HashMap;
 use std::sync::Mutex;
@@ -33,14 +34,21 @@ impl UnknownHosts {
         let Some(host) = request.unknown_host.clone() else { return Ok(()) };
         if let Some(name) = host.strip_suffix(".localhost")
             && !name.is_empty()
-            && (needs_bucket(request) || self.exists(name).await?)
         {
-            if self.is_like_minio
-                && (creates_bucket(request) || self.exists(&request.bucket).await?)
-            {
-                return Err(ambiguous(&host, name.len()));
+            if !self.may_name_service(name) {
+                if !self.exists(name).await? && self.has_bucket_in_path(request).await? {
+                    return Err(Code::NoSuchBucket.because(format!(
+                        "the bucket {name} does not exist; if {host} is the endpoint and the bucket is in \
+                         the path, start the node with --s3-domains {host}"
+                    )));
+                }
+                return request.use_bucket_of_host(name.into());
+            } else if needs_bucket(request) || self.exists(name).await? {
+                if self.has_bucket_in_path(request).await? {
+                    return Err(ambiguous(&host, name.len()));
+                }
+                return request.use_bucket_of_host(name.into());
             }
-            return request.use_bucket_of_host(name.into());
         }
         for (dot, _) in host.match_indices('.') {
             let name = &host[..dot];
@@ -49,6 +57,15 @@ impl UnknownHosts {
             }
         }
         Ok(())
+    }
+
+    /// Whether clients may use `NAME.localhost` as their endpoint, with the bucket in the path.
+    fn may_name_service(&self, name: &str) -> bool {
+        self.is_like_minio || name.split('.').any(|label| SERVICE_LABELS.contains(&label))
+    }
+
+    async fn has_bucket_in_path(&self, request: &Request) -> Result<bool> {
+        Ok(creates_bucket(request) || self.exists(&request.bucket).await?)
     }
 
     /// Like `exists`, but it may miss a bucket that is new.
@@ -99,6 +116,7 @@ fn ambiguous(host: &str, dot: usize) -> S3Error {
     ))
 }
 
+const SERVICE_LABELS: [&str; 3] = ["s3", "minio", "synod"];
 const MAX_BUCKET_BYTES: usize = 63;
 const MAX_CACHED_NAMES: usize = 1000;
 const CACHE_TIME: Duration = Duration::from_secs(1);

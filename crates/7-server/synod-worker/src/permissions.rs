@@ -161,10 +161,11 @@ impl Writer<'_> {
             return self.auth.check_root(self.who);
         };
         // A worker would read the keys of an earlier team with the same name.
-        if let Some(team) = self.auth.team_of(self.who) {
-            let mut revisions = spec.inputs.iter().filter_map(|url| input_revision(url));
-            let since = self.kv.team_since(team);
-            if revisions.any(|(key, at)| owner_of_key(&key) == Some(team) && Some(at) < since) {
+        for (key, revision) in spec.inputs.iter().filter_map(|url| input_revision(url)) {
+            if let Some(team) = owner_of_key(&key)
+                && Some(revision) < self.kv.team_since(team)
+                && !self.auth.reads_earlier_owners(self.who, team)
+            {
                 return Err(AuthRefusal::PermissionDenied);
             }
         }

@@ -110,7 +110,7 @@ struct Team {
 #[derive(Deserialize)]
 struct Listing {
     teams: Vec<Team>,
-    own: Option<String>,
+    member_of: Option<String>,
     warning: Option<String>,
 }
 
@@ -149,7 +149,7 @@ pub async fn own_prefix(cluster: &Cluster, refusal: ClientError) -> Result<Strin
         .ok()
         .filter(|_| response.status() == StatusCode::OK);
     listing
-        .and_then(|Listing { own, .. }| own)
+        .and_then(|listing: Listing| listing.member_of)
         .map(|team| prefix(&team))
         .ok_or_else(|| refusal.into())
 }

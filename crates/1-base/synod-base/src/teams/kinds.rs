@@ -12,7 +12,8 @@ pub struct Kind {
     pub name: &'static str,
     /// Followed by an object's name. All such keys count towards the team's quota, and are deleted with it.
     pub key_prefix: &'static str,
-    /// Whether the team's role may read and write those keys. Otherwise only nodes write them.
+    /// Whether the team's role may read and write those keys. Otherwise nodes write them, or the operator
+    /// grants them.
     pub is_granted: bool,
     pub storage: Storage,
 }
@@ -30,26 +31,39 @@ pub enum Storage {
     Files,
     /// Under random IDs, in records that name the team.
     ConsulSessions,
+    /// Also in the keys of other services, which the team's services call.
+    MeshRules,
 }
 
 /// In the order of their deletion. Jobs come first, because they write to the others.
-pub const KINDS: [Kind; 20] = [
+pub const KINDS: [Kind; 26] = [
     granted("jobs", "synod/jobs/job/", Storage::OnlyKeys),
     granted("files of jobs", "synod/job-files/", Storage::OnlyKeys),
-    internal("outputs of jobs", "synod/outputs/", Storage::OnlyKeys),
+    granted("outputs of jobs", "synod/outputs/", Storage::OnlyKeys),
+    granted("claims of outputs", "synod/output-owners/", Storage::OnlyKeys),
     internal("job slots", JOB_SHARE_PREFIX, Storage::OnlyKeys),
     granted("tables", "synod/rows/", Storage::Table("")),
     granted("topics", "synod/topics/", Storage::Table("topic:")),
     granted("consumer groups", "synod/topic-groups/", Storage::Coordinator),
     granted("transactional IDs", "synod/topic-transactions/", Storage::Coordinator),
+    // A job that writes to a topic names both after that topic.
+    granted("consumer groups of jobs", "synod/topic-groups/synod-jobs/", Storage::Coordinator),
+    granted(
+        "transactional IDs of jobs",
+        "synod/topic-transactions/synod-jobs/",
+        Storage::Coordinator,
+    ),
     granted("queues", "synod/tasks/", Storage::Table("tasks:")),
     internal("deliveries to queues", "synod/outbox/cursor/", Storage::OnlyKeys),
     internal("moves of queues", "synod/outbox/unsettled/", Storage::OnlyKeys),
     // Membership is the right on them. `synod/redis/` stands for the keyspace of the users without a team.
     internal("Redis keys", MEMBER_KEY_PREFIX, Storage::Redis),
     granted("files", "synod/fs/", Storage::Files),
+    internal("rights to add files", "synod/new-files/", Storage::OnlyKeys),
     granted("services", "synod/services/", Storage::OnlyKeys),
     granted("routers of services", "synod/routers/", Storage::OnlyKeys),
+    internal("proxies of services", "synod/mesh/live/", Storage::OnlyKeys),
+    internal("mesh rules", "synod/mesh/policy/rules/", Storage::MeshRules),
     internal("Consul sessions", "synod/consul/sessions/", Storage::ConsulSessions),
     granted("Consul keys", "synod/consul/kv/", Storage::OnlyKeys),
     internal("Consul locks", "synod/consul/locks/", Storage::OnlyKeys),

@@ -24,7 +24,9 @@ impl AuthRevision {
     /// for any user of its name.
     #[must_use]
     pub fn of_certificate(generation: Option<u32>) -> Self {
-        AuthRevision(generation.map_or(u64::MAX, |own| FIRST_OF_CERTIFICATES + u64::from(own)))
+        AuthRevision(
+            generation.map_or(u64::MAX, |number| FIRST_OF_CERTIFICATES + u64::from(number)),
+        )
     }
 
     /// Whether a certificate, and not a password, has proved the login.

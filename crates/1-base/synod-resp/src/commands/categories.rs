@@ -22,12 +22,12 @@ pub(super) const UNSUPPORTED: &str = "
     shutdown slaveof xcfgset xidmprecord";
 
 pub(super) fn bit(category: &[u8]) -> Option<u32> {
-    CATEGORIES.iter().position(|own| own.as_bytes() == category).map(|index| 1 << index)
+    CATEGORIES.iter().position(|name| name.as_bytes() == category).map(|index| 1 << index)
 }
 
 /// The bits of a row's categories, with `@slow` unless it has `@fast`.
 pub(super) fn bits(row: &str) -> u32 {
     let slow = (!row.contains("@fast")).then_some("@slow");
     let of = |name: &str| bit(&name.as_bytes()[1..]).expect("the table names only categories");
-    row.split_whitespace().chain(slow).map(of).fold(0, |all, own| all | own)
+    row.split_whitespace().chain(slow).map(of).fold(0, |all, bit| all | bit)
 }

@@ -48,7 +48,7 @@ pub(super) fn check_change_fits(db: &Db) -> Result<()> {
     Ok(())
 }
 
-const TEAM_QUOTA: &str =
+pub(super) const TEAM_QUOTA: &str =
     "OOM the team's quota is used up; delete some of its data, or ask for a larger quota";
 
 /// Such changes run until the disk counts as full. The headroom above the reserve covers a turn of them.

@@ -9,7 +9,7 @@ use synod_resp::acl::Need;
 use synod_resp::commands::{self, ALL_PARTITIONS, GROWS, NO_SCRIPT, Spec, WRITE};
 use synod_resp::{Protocol, Reply};
 
-use super::admission::check_writable;
+use super::admission::{TEAM_QUOTA, check_writable};
 use super::args::{Args, Family};
 use super::dispatch::run_spec;
 use super::stored_scripts::{note_use, store, store_evictable};
@@ -29,6 +29,8 @@ pub(super) const COMMANDS: Family = &[
     ("script|load", |db, args| {
         with_lua(db, args, |db, args, lua| {
             let is_for_eval = db.caller.loads_for_eval;
+            // Only the scripts of `EVAL` are evicted.
+            ensure(is_for_eval || !db.caller.exceeds_team_quota, TEAM_QUOTA)?;
             load(db, lua, args.word()?, is_for_eval).map(Reply::bulk)
         })
     }),

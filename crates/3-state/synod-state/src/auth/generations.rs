@@ -40,7 +40,7 @@ impl Auth {
     /// Whether a login was made with the certificate of another user who has had this name.
     #[must_use]
     pub fn is_of_other_generation(&self, name: &str, proved_at: AuthRevision) -> bool {
-        proved_at.generation().is_some_and(|own| own != self.generation(name))
+        proved_at.generation().is_some_and(|proved| proved != self.generation(name))
     }
 
     /// Sets a user's generation, which a restore must keep.

@@ -2,7 +2,8 @@
 
 use synod_base::teams::{MEMBER_KEY_PREFIX, ROLE_PREFIX};
 
-use super::{Auth, Identity};
+use super::{Access, Auth, Identity};
+use crate::kv::KeyRange;
 
 impl Auth {
     /// The team of a client that is logged in. A user with the roles of several teams belongs to the first
@@ -13,6 +14,13 @@ impl Auth {
         let user = self.user(name).filter(|_| self.is_enabled())?;
         let team = user.roles.iter().find_map(|role| self.team_with_role(role))?;
         self.check_known(identity).is_ok().then_some(team)
+    }
+
+    /// Whether a client may read the history of a team's keys from before the team was created. Its right
+    /// must extend beyond the team's prefix, because a right within it ends with each owner.
+    #[must_use]
+    pub fn reads_earlier_owners(&self, identity: &Identity, team: &str) -> bool {
+        self.check(identity, Access::Read, &KeyRange::prefix(team.to_owned())).is_ok()
     }
 
     fn team_with_role<'a>(&self, role: &'a str) -> Option<&'a str> {

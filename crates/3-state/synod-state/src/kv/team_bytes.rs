@@ -65,8 +65,8 @@ impl Kv {
             for (key, history) in
                 self.index.range(&KeyRange::prefix(kind.keys_of(team)), Revision(0))
             {
-                let own = history.newest_first().take_while(|event| event.id.revision >= since);
-                bytes += own.map(|event| event.history_bytes(key)).sum::<u64>();
+                let events = history.newest_first().take_while(|event| event.id.revision >= since);
+                bytes += events.map(|event| event.history_bytes(key)).sum::<u64>();
             }
         }
         self.index.team_bytes.0.insert(team.into(), Sum { since, bytes });

@@ -108,7 +108,9 @@ impl Node {
             let answer = Outcome::Answer(Vec::from_iter(sizes).to_bytes());
             self.reply(token, Ok((self.header(), Response::Groups(Ok(answer)))));
         } else if let Call::LimitTeamKeys(limits) = call {
-            self.io.team_key_limits = limits.into_iter().collect();
+            let io = &mut self.io;
+            io.team_key_limits = limits.into_iter().collect();
+            io.team_key_ceilings.retain(|team, _| io.team_key_limits.contains_key(team));
             let answer = Outcome::Answer(true.to_bytes());
             self.reply(token, Ok((self.header(), Response::Groups(Ok(answer)))));
         } else if !self.state.applied.members.contains_key(&node) {

@@ -42,8 +42,8 @@ impl View {
         running: impl Iterator<Item = &'a JobId>,
     ) -> bool {
         let Some(team) = self.team_of(job).filter(|_| self.teams.len() > 1) else { return false };
-        let own = running.filter(|other| self.team_of(other) == Some(team));
-        capacity.slots_before_spare(worker).is_some_and(|slots| own.count() >= slots as usize)
+        let of_team = running.filter(|other| self.team_of(other) == Some(team));
+        capacity.slots_before_spare(worker).is_some_and(|slots| of_team.count() >= slots as usize)
     }
 
     /// Like `has_room_for`, without the slot that the job's team must leave.

@@ -121,7 +121,8 @@ fn refusal(name: &Path, what: &str) -> JobError {
 }
 
 const UNRESOLVED: &str = "the path is empty, or has `..` after a directory that does not exist";
-const NOT_LISTED: &str = "it is outside the worker's --job-directories; use a synod:// path";
+const NOT_LISTED: &str = "it is outside the worker's --job-directories; use a synod:// path, except for \
+                          --staging, which needs one of those directories";
 const PROTECTED: &str = "jobs cannot access a node's data directory, backups, private keys or \
                          settings; to read the key-value store, use a kv:// input";
 

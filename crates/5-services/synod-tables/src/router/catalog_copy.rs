@@ -164,7 +164,7 @@ impl CatalogCopy {
         let mut other_partitions = entries(&self.partitions, &owners);
         for table in tables.iter().filter(|table| !table.is_deleted()) {
             if let Some(count) =
-                owner_of_table(&table.name).and_then(|own| other_partitions.get_mut(own))
+                owner_of_table(&table.name).and_then(|team| other_partitions.get_mut(team))
             {
                 *count = count.saturating_sub(table.all_partitions().count());
             }

@@ -135,8 +135,11 @@ impl Router {
                 teams.insert(name.clone(), report);
             }
             let live = records.catalog.tables.iter().filter(|table| !table.is_deleted());
-            let deleted =
-                records.expendable().into_iter().rev().map(|(table, own)| (table, Some(own.mark)));
+            let deleted = records
+                .expendable()
+                .into_iter()
+                .rev()
+                .map(|(table, deletion)| (table, Some(deletion.mark)));
             for (table, mark) in live.map(|table| (table, None)).chain(deleted) {
                 tables.extend(
                     records.team_of(&table.name).map(|team| (team.to_owned(), table.clone(), mark)),
@@ -158,7 +161,7 @@ impl Router {
         }
         let mut known = lock(&self.team_files.last_known);
         let file_error = file_sizes
-            .map(|sizes| *known = teams.values().map(|own| own.team.id).zip(sizes).collect())
+            .map(|sizes| *known = teams.values().map(|report| report.team.id).zip(sizes).collect())
             .err();
         for (report, key_bytes) in teams.values_mut().zip(key_sizes) {
             report.usage.key_bytes = key_bytes;

@@ -116,8 +116,8 @@ impl Router {
             let names = [table.as_str()];
             let removed = self.edit_tables(&names, |records, _| {
                 records.check_deleting(name, id)?;
-                closed.iter().try_for_each(|own| own.check(&records.catalog))?;
-                match records.deletions.get(table).filter(|own| own.mark.is_deleted) {
+                closed.iter().try_for_each(|table| table.check(&records.catalog))?;
+                match records.deletions.get(table).filter(|deletion| deletion.mark.is_deleted) {
                     Some(deletion) => records.purge(deletion.mark).map(drop),
                     None => records.catalog.remove(table),
                 }
@@ -158,7 +158,7 @@ impl Records {
     }
 
     fn tables_of(&self, team: &str) -> impl Iterator<Item = &Table> {
-        self.catalog.tables.iter().filter(move |own| owner_of_table(&own.name) == Some(team))
+        self.catalog.tables.iter().filter(move |table| owner_of_table(&table.name) == Some(team))
     }
 
     /// Describes the tables with a team's prefix, and the feeds that read or write there.

@@ -21,17 +21,22 @@ impl Partitions {
     }
 
     /// Returns whether the tasks were added, which a duplicate is not. `None` if they belong in the queue's
-    /// keys.
+    /// keys. With `reports_refusal`, the node's refusal is an error instead of a reason to try the keys.
     pub async fn add(
         &self,
         tasks: Vec<QueuedTask>,
         now_ms: u64,
+        reports_refusal: bool,
     ) -> Result<Option<bool>, TaskError> {
         // Only a task with a reserved ID can be sent again.
         let reserved = tasks.first().filter(|task| task.reserves_id()).map(|task| task.due_ms);
         let call = QueueCall::Add { tasks, submitted_ms: now_ms };
         for attempt in 0..MAX_ATTEMPTS {
-            let answer = match self.call_unless_in_keys(call.clone()).await {
+            let answer = match reports_refusal {
+                true => self.call(call.clone()).await,
+                false => self.call_unless_in_keys(call.clone()).await,
+            };
+            let answer = match answer {
                 Err(error) if reserved.is_some() && error.happened() == Happened::Unknown => {
                     sleep(RETRY_DELAY).await;
                     continue;

@@ -73,9 +73,12 @@ impl Session<'_> {
 
     /// Replaces the entries of those that fail.
     async fn create_valid(&self, results: &mut [Result<Creation, KafkaError>]) {
-        let count = results.iter().flatten().map(|own| own.new.partitions as usize).sum();
+        let count = results.iter().flatten().map(|plan| plan.new.partitions as usize).sum();
         if let Err(error) = self.make_room(count).await {
-            results.iter_mut().filter(|own| own.is_ok()).for_each(|own| *own = Err(error.clone()));
+            results
+                .iter_mut()
+                .filter(|result| result.is_ok())
+                .for_each(|result| *result = Err(error.clone()));
         }
         let placed = results.iter().flatten().filter(|own| own.assigned.is_empty());
         let placed = Vec::from_iter(placed.map(|own| (PartitionKind::TOPIC, own.new.clone())));

@@ -261,8 +261,10 @@ impl Session<'_> {
     pub(super) async fn kill_scripts(&mut self, out: &mut Vec<u8>) -> Result<(), CommandError> {
         let table = self.partition_client().await?.table;
         let router = &self.service.router;
-        let requests =
-            table.partitions.iter().map(|own| router.interrupt_in(&table.name, own.group));
+        let requests = table
+            .partitions
+            .iter()
+            .map(|partition| router.interrupt_in(&table.name, partition.group));
         let results = join_all(Vec::from_iter(requests)).await;
         if !results.iter().any(|result| matches!(result, Ok(true))) {
             results.into_iter().try_for_each(|result| result.map(drop))?;

@@ -34,7 +34,7 @@ impl Session<'_> {
         // Only a closed connection tells a client that it gets no further messages or invalidations.
         self.is_closing |= self.is_monitor
             || self.tracking.is_some()
-            || self.topics.iter().any(|own| !own.is_empty());
+            || self.topics.iter().any(|names| !names.is_empty());
         self.end();
         if !self.watched.is_empty() {
             self.fail_next_exec();
@@ -49,10 +49,12 @@ impl Session<'_> {
     /// Marks the batch if the team has no room for what it may add. The leader then refuses the same commands
     /// as above `maxmemory`, so a script can still delete.
     pub(super) async fn apply_team_quota(&mut self, batch: &mut Batch) {
-        let may_add =
-            |words: &&Words| commands::find(words).is_ok_and(|own| own.is(GROWS | SCRIPT));
+        let may_add = |words: &&Words| {
+            commands::find(words)
+                .is_ok_and(|spec| spec.is(GROWS | SCRIPT) || spec.name == "script|load")
+        };
         let bytes: usize =
-            batch.commands.iter().filter(may_add).map(|own| size_of_words(own)).sum();
+            batch.commands.iter().filter(may_add).map(|words| size_of_words(words)).sum();
         let service = &self.service;
         batch.exceeds_team_quota = bytes > 0
             && service.router.check_quota(service.table_name(), bytes as u64).await.is_err();

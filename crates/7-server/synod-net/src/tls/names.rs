@@ -67,7 +67,7 @@ impl AllowedNames {
         let is_allowed = match self {
             AllowedNames::Any => true,
             AllowedNames::CommonNames(names) => common_name(certificate)
-                .is_some_and(|own| names.iter().any(|allowed| **allowed == *own.name)),
+                .is_some_and(|user| names.iter().any(|allowed| **allowed == *user.name)),
             AllowedNames::Hosts(hosts) => {
                 let certificate = EndEntityCert::try_from(certificate)
                     .map_err(|_| CertificateError::BadEncoding)?;

@@ -252,10 +252,10 @@ mod tests {
             let storage = match kind {
                 // These stay with the operator.
                 Kind::Sql | Kind::GatewaySecret => continue,
-                // They are parts of the rights on directories and on keys.
-                Kind::NewFiles | Kind::ApplicationKeys => continue,
+                // Its ranges extend beyond any team's keys.
+                Kind::ApplicationKeys => continue,
                 Kind::RedisKey => KINDS.iter().find(|row| row.storage == Storage::Redis),
-                _ => KINDS.iter().find(|row| row.is_granted && row.key_prefix == kind.key_prefix()),
+                _ => KINDS.iter().find(|row| row.key_prefix == kind.key_prefix()),
             };
             assert!(storage.is_some(), "add {kind:?} to synod_base::teams::KINDS");
         }

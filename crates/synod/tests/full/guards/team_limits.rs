@@ -87,6 +87,32 @@ fn one_quota_covers_every_kind_of_data_and_its_usage_is_shown() {
 }
 
 #[test]
+fn a_team_at_its_quota_changes_states_only_within_an_allowance() {
+    let teams = Teams::start(&[]);
+    teams.create("shop");
+    let put = |path: &str, body: &str| teams.web("shop").send("PUT", path, body);
+    put("/v1/agent/service/register", r#"{"Name":"shop--web","Check":{"TTL":"1h"}}"#).is(200);
+    let session: Value = put("/v1/session/create", "").is(200).html.parse().unwrap();
+    let session = session["ID"].as_str().unwrap();
+    put(&format!("/v1/kv/shop--lock?acquire={session}"), "a").assert_contains("true");
+    teams.run("shop", "tasks submit shop--q x").unwrap();
+    teams.run("root", "teams alter shop --quota 1").unwrap();
+    wait_for("the quota", TIMEOUT, || teams.run("shop", "put shop--a x").err());
+
+    teams.assert_refused("shop", "tasks submit shop--q x", "quota");
+    put("/v1/agent/check/pass/service:shop--web", "").is(200);
+    put("/v1/agent/check/fail/service:shop--web", "").is(200);
+    put(&format!("/v1/kv/shop--lock?release={session}"), "a").assert_contains("true");
+    let tag = "x".repeat(2000);
+    let accepted = (0..1000).take_while(|number| {
+        let instance = json!({ "Name": "shop--web", "ID": number.to_string(), "Tags": [tag] });
+        put("/v1/agent/service/register", &instance.to_string()).status == 200
+    });
+    let accepted = accepted.count();
+    assert!((50..200).contains(&accepted), "{accepted}");
+}
+
+#[test]
 fn tables_topics_and_queues_share_a_teams_partitions() {
     let teams = Teams::start(&[]);
     ["shop", "blog"].into_iter().for_each(|name| teams.create(name));

@@ -121,9 +121,13 @@ const ROWS: &[Row] = &[
     },
     Row {
         kind: "jobs",
-        create: &[Cli("run wordcount kv://shop--key --output kv://shop--classified/ --quiet")],
+        create: &[Cli(
+            "run wordcount kv://shop--key --output kv://shop--classified/ --staging . --quiet",
+        )],
         reads: &[Cli("jobs list --json")],
-        attacks: &[Cli("run wordcount kv://shop--key --output kv://blog--counts/ --quiet")],
+        attacks: &[Cli(
+            "run wordcount kv://shop--key --output kv://blog--counts/ --staging . --quiet",
+        )],
     },
     Row {
         kind: "services",
@@ -140,7 +144,10 @@ const ROWS: &[Row] = &[
             Http("GET", "/synod/v1/prometheus", ""),
             Cli("services list"),
         ],
-        attacks: &[Http("PUT", "/v1/agent/service/deregister/shop--classified", "")],
+        attacks: &[
+            Http("PUT", "/v1/agent/service/deregister/shop--classified", ""),
+            Http("PUT", "/v1/agent/service/register", r#"{"Name":"blog--a","ID":"shop--b"}"#),
+        ],
     },
     Row {
         kind: "Consul keys",
@@ -165,7 +172,13 @@ const ROWS: &[Row] = &[
     },
     keys("files of jobs"),
     keys("outputs of jobs"),
+    keys("claims of outputs"),
     keys("job slots"),
+    keys("consumer groups of jobs"),
+    keys("transactional IDs of jobs"),
+    keys("rights to add files"),
+    keys("proxies of services"),
+    keys("mesh rules"),
     keys("deliveries to queues"),
     keys("moves of queues"),
     keys("routers of services"),
@@ -194,7 +207,7 @@ fn every_kind_of_object_is_its_teams_alone_and_ends_with_it() {
             let why = node.run("blog", row, step).expect_err(row.kind).to_lowercase();
             let is_denial = ["permission denied", "authorization", "http 403"]
                 .iter()
-                .any(|own| why.contains(own));
+                .any(|words| why.contains(words));
             assert!(is_denial, "{}: {why}", row.kind);
         }
         for step in row.reads {
@@ -240,10 +253,20 @@ fn the_next_owner_inherits_no_history_grant_or_request_id() {
     teams.run("root", "roles grant ann read key shop-- --prefix").unwrap();
     teams.run("root", "users alter joe --add-role team:shop").unwrap();
     assert!(has_secret(&teams.run("joe", "get shop--key").unwrap()));
+    for line in [
+        "roles grant ann write new-files shop--files",
+        "mesh allow shop--web billing",
+        "mesh allow billing shop--web",
+    ] {
+        teams.run("root", line).unwrap();
+    }
 
     teams.run("root", "teams delete shop").unwrap();
     teams.create("shop");
     assert!(!commit("shop", "3"));
+    for line in ["roles describe ann", "get synod/mesh/ --prefix"] {
+        assert!(!teams.run("root", line).unwrap().contains("shop--"), "{line}");
+    }
     assert!(has_secret(&teams.run("root", &old).unwrap()));
     assert!(!has_secret(&teams.run("shop", &old).unwrap()));
     teams.run("shop", "put shop--key new").unwrap();
@@ -252,11 +275,51 @@ fn the_next_owner_inherits_no_history_grant_or_request_id() {
     let watched = Process::start("watch", &mut watch, teams.cluster.folder())
         .wait_for_output(|all| all.contains("new"));
     assert!(!has_secret(&watched), "{watched}");
-    let job = format!("run wordcount kv://shop--key?revision={revision} --output kv://shop--out/");
+    let job = format!("run wordcount kv://shop--key?revision={revision} --output out");
     teams.assert_refused("shop", &job, "permission denied");
     for user in ["ann", "joe"] {
         teams.assert_refused(user, "get shop--key", "permission denied");
     }
+    teams.run("root", "roles grant ann read key shop-- --prefix").unwrap();
+    teams.run("root", "users alter joe --add-role team:blog --add-role team:shop").unwrap();
+    for user in ["ann", "joe"] {
+        assert!(!has_secret(&teams.run(user, &old).unwrap()), "{user}");
+    }
+}
+
+#[test]
+fn a_team_lists_only_the_leases_of_its_keys() {
+    let Node { teams, .. } = &Node::start();
+    for (team, id) in [("shop", 1), ("shop", 2), ("blog", 3)] {
+        let grant = json!({ "ID": id, "TTL": 600 }).to_string();
+        teams.web(team).send("POST", "/v3/lease/grant", &grant).is(200);
+    }
+    teams.run("shop", "put shop--a x --lease 1").unwrap();
+    teams.run("blog", "put blog--a x --lease 3").unwrap();
+    for (team, id) in [("shop", "1"), ("blog", "3")] {
+        let page = teams.web(team).send("POST", "/v3/lease/leases", "{}").is(200);
+        assert_eq!(page.html.parse::<Value>().unwrap()["leases"], json!([{ "ID": id }]));
+    }
+}
+
+#[test]
+fn a_teams_jobs_write_to_its_keys_topics_and_directories() {
+    let Node { teams, .. } = &Node::start();
+    teams.web("shop").send("PUT", "/synod/v1/files/shop--in", "a b a\n");
+    let store = format!("--store {} --staging .", teams.cluster.endpoints());
+    for line in [
+        "run wordcount synod://shop--in --output topic://shop--counts",
+        "run wordcount synod://shop--in --output kv://shop--counts/",
+        "run top-k synod://shop--in --reduces 2 --output synod://shop--top",
+    ] {
+        let mut command = synod(&Vec::from_iter(line.split(' ').chain(store.split(' '))));
+        command.env("SYNOD_USER", "shop:pw").current_dir(teams.cluster.folder());
+        let output = command.output().unwrap();
+        assert!(output.status.success(), "{line}: {output:?}");
+    }
+    assert_eq!(teams.run("shop", "get shop--counts/a").unwrap(), "shop--counts/a\n2\n");
+    teams.run("root", "teams delete shop").unwrap();
+    assert!(!teams.run("root", "topics groups").unwrap().contains("shop"));
 }
 
 #[test]
@@ -282,7 +345,11 @@ fn a_name_that_is_in_use_is_refused_before_anything_changes() {
     teams.run("root", "put one--key x").unwrap();
     teams.run("root", "topics create two--topic").unwrap();
     teams.web("root").send("PUT", "/synod/v1/files/three--bucket/a", "x");
+    let routes = "[[route]]\nname = 'site'\npath_prefix = '/'\nservice = 'four--web'";
+    std::fs::write(teams.cluster.folder().join("routes.toml"), routes).unwrap();
+    teams.run("root", "routes apply routes.toml").unwrap();
     for (name, reason) in [
+        ("four", "in use by the gateway's route site"),
         ("one", "in use by the key one--key"),
         ("two", "in use by the table topic:two--topic"),
         ("three", "in use by the file three--bucket/a"),

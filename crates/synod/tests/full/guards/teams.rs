@@ -72,7 +72,7 @@ impl Teams {
         let lines = [
             "get ann",
             "get synod/consul/kv/ann",
-            "get synod/tasks/ann/ --prefix",
+            "tasks list ann",
             "get synod/services/ann/ --prefix",
             "tables get ann ann",
             "files get ann/ann -",
@@ -95,7 +95,7 @@ impl Teams {
         command.current_dir(self.cluster.folder()).args(["--endpoints", &self.cluster.endpoints()]);
         if !user.is_empty() {
             command.env("SYNOD_JOB_TEAM", user);
-            command.args(["--user", &format!("{user}:pw")]);
+            command.env("SYNOD_USER", format!("{user}:pw"));
         }
         let output = command.output().unwrap();
         let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();

@@ -147,6 +147,7 @@ fn a_team_at_its_quota_can_delete_but_not_add() {
         &mut small,
         &format!(
             "EVAL return(redis.call('set','a',ARGV[1])) 0 {page} -> OOM
+             SCRIPT LOAD return'{page}' -> OOM
              MULTI -> OK
              SET a {page} -> QUEUED
              EXEC -> <...>OOM the team's quota<...>

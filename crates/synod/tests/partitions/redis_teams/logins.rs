@@ -72,7 +72,8 @@ fn the_next_team_of_a_name_inherits_nothing_on_any_node() {
         let mut new = teams.client("shop", node);
         assert_eq!(text(&new.ask("EXISTS secret")), "0");
         talk(&mut new, &format!("INCR n -> {}\nCONFIG GET maxmemory -> maxmemory 0", node + 1));
-        assert!(!text(&new.ask("SLOWLOG GET -1")).contains("secret"));
+        let slow = text(&new.ask("SLOWLOG GET -1"));
+        assert!(!slow.contains("SET secret"), "{slow}");
         assert_eq!(new.info("connected_clients"), 1.0);
     }
 }

@@ -80,7 +80,8 @@ async fn every_route_obeys_roles() {
     assert_eq!(call(&nobody.with("Authorization", "wrong"), "GET /t").0, 401);
     assert_eq!(call(&with_token(&nobody, "reader"), "GET /t").0, 200);
     for (request, who) in [
-        ("GET", "lister"),
+        // The list has only the tables whose rows the user may read.
+        ("GET", "lister reader both"),
         ("GET /t", "reader both"),
         ("GET /t/locate/1", "reader both"),
         ("GET /t/rows", "reader both"),

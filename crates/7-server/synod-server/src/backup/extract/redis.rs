@@ -21,7 +21,7 @@ pub fn extract_redis_keys(
     let name = team.map_or_else(|| REDIS_TABLE.to_owned(), teams::redis_table);
     let owner = team.map(|team| format!(" of the team {team}")).unwrap_or_default();
     let table = (capture.catalog.tables.iter())
-        .find(|own| own.name == name && matches!(own.settings.scheme, Scheme::Slots(_)))
+        .find(|table| table.name == name && matches!(table.settings.scheme, Scheme::Slots(_)))
         .ok_or_else(|| ExtractError::NotFound(format!("Redis keys{owner}")))?;
     let mut groups = BTreeSet::new();
     for partition in table.partitions.iter().filter_map(|own| capture.partition(own.group)) {

@@ -10,7 +10,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use synod_api::consul::services::{AGENT, DefinedCheck};
 use synod_api::consul::{ApiError, ConsistencyMode};
-use synod_base::{LeaseId, lock};
+use synod_base::{LeaseId, lock, teams};
 use synod_client::{Kv, lock};
 use synod_registry::{Instance, keys};
 use synod_state::auth::Access;
@@ -27,6 +27,7 @@ impl Consul {
         owner: &Instance,
         write: impl Future<Output = Result<(), ApiError>>,
     ) -> Result<(), ApiError> {
+        self.check_teams_of_ids(checks, owner)?;
         let mut ids = self.new_ids(checks, owner)?;
         ids.retain(|id| !is_usual(id, owner));
         if ids.is_empty() {
@@ -52,6 +53,24 @@ impl Consul {
         // Otherwise it runs out.
         drop(self.kv.lease_revoke(lease).await);
         done
+    }
+
+    /// An ID with a team's prefix is reserved for that team's services.
+    fn check_teams_of_ids(
+        &self,
+        checks: &[DefinedCheck],
+        owner: &Instance,
+    ) -> Result<(), ApiError> {
+        for id in checks.iter().map(|defined| &defined.check.id).chain([&owner.id]) {
+            if let Some(team) = teams::owner(id.strip_prefix("service:").unwrap_or(id).as_bytes())
+                && teams::owner(owner.service.as_bytes()) != Some(team)
+                && self.users.borrow().roles.contains_key(&teams::role(team))
+            {
+                let why = format!("Permission denied: the ID {id:?} is reserved for team {team}");
+                return Err(ApiError::new(403, why));
+            }
+        }
+        Ok(())
     }
 
     /// Those that nobody has yet. Refuses one that another has.

@@ -61,7 +61,9 @@ async fn list(call: Call, kv: Embedded, users: watch::Receiver<AuthSnapshot>) ->
     let mut names = view.read(|all| Vec::from_iter(all.services().keys().cloned()));
     // The read has brought this node's users up to date.
     let readable = Readable::part_of(&keys::all(), &users.borrow(), &call.who);
-    names.retain(|name| readable.as_ref().is_some_and(|own| own.covers(&keys::of_service(name))));
+    names.retain(|name| {
+        readable.as_ref().is_some_and(|ranges| ranges.covers(&keys::of_service(name)))
+    });
     Ok(call.respond(&json!({ "services": names })))
 }
 

@@ -77,7 +77,9 @@ impl TeamApi {
         let users = self.teams.users.borrow();
         let visible = survey.teams.iter().filter(|team| is_visible(&users, &who, &team.name));
         let teams = Vec::from_iter(visible.map(describe));
-        Ok(json!({ "teams": teams, "own": users.team_of(&who), "warning": survey.file_error }))
+        Ok(
+            json!({ "teams": teams, "member_of": users.team_of(&who), "warning": survey.file_error }),
+        )
     }
 
     async fn change(self: &Arc<Self>, request: Request) -> Answer<Value> {
@@ -122,7 +124,8 @@ impl TeamApi {
         }
         let unavailable =
             |why| ObjectError::new(StatusCode::SERVICE_UNAVAILABLE, format!("cannot check {why}"));
-        if let Some(object) = teams.any_object(name).await.map_err(unavailable)? {
+        let route = teams.any_route(name).await.map_err(unavailable)?;
+        if let Some(object) = teams.any_object(name).await.map_err(unavailable)?.or(route) {
             return Err(refused(format!("its prefix is in use by {object}")));
         }
         let team = match teams.router.add_team(name, quota, max_partitions).await {

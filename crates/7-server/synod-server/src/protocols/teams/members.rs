@@ -5,6 +5,7 @@ use synod_base::teams::{self, KINDS, owner_of_key};
 use synod_node::{Request, RequestError};
 use synod_state::auth::{Access, AuthCommand, AuthQuestion, AuthRefusal, PasswordHash, Permission};
 use synod_state::kv::KeyRange;
+use synod_tables::{CATALOG_PREFIX, QUEUE_PREFIX};
 
 use super::Teams;
 
@@ -59,7 +60,7 @@ impl Teams {
                 continue;
             }
             for Permission { range, .. } in
-                permissions.iter().filter(|own| is_within(team, &own.range))
+                permissions.iter().filter(|granted| is_within(team, &granted.range))
             {
                 commands.push(AuthCommand::RoleRevokePermission {
                     role: role.clone(),
@@ -92,18 +93,20 @@ impl Teams {
 }
 
 fn rights(team: &str) -> impl Iterator<Item = Permission> {
-    let own = KINDS.into_iter().filter(|kind| kind.is_granted).map(move |kind| Permission {
+    let write = KINDS.into_iter().filter(|kind| kind.is_granted).map(move |kind| Permission {
         access: Access::ReadWrite,
         range: KeyRange::prefix(kind.keys_of(team)),
     });
     let read = [
         KeyRange::one(teams::member_key(team)),
+        // A change of a queue's partitions is conditional on their record in the catalog.
+        KeyRange::prefix(format!("{CATALOG_PREFIX}{QUEUE_PREFIX}{}", teams::prefix(team))),
         // Those who wait for a job, drain an instance or list Consul's nodes read these.
         KeyRange::prefix(synod_jobs::cluster::names::WORKERS),
         KeyRange::prefix("synod/routers//"),
         synod_registry::keys::of_service(synod_api::consul::services::NODES),
     ];
-    own.chain(read.map(|range| Permission { access: Access::Read, range }))
+    write.chain(read.map(|range| Permission { access: Access::Read, range }))
 }
 
 /// Whether a grant concerns only this team's objects.

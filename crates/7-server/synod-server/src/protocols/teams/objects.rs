@@ -12,6 +12,10 @@ use synod_base::teams::{self, KINDS, Kind, Storage};
 use synod_client::{Consistency, Kv};
 use synod_files::objects::DRAFT_PREFIX;
 use synod_files::{FileError, FileInfo, List};
+use synod_routing::mesh::rules::Rules;
+use synod_routing::route::Target;
+use synod_routing::store::RouteStore;
+use synod_routing::table::RouteTable;
 use synod_state::kv::{Change, KeyRange, KeyValue, RangeRequest};
 use synod_tables::{TEAM_PREFIX, TeamState};
 
@@ -47,7 +51,12 @@ impl Teams {
                     .sessions(team)
                     .await?
                     .first()
-                    .map(|own| format!("the Consul session {}", own.id)),
+                    .map(|session| format!("the Consul session {}", session.id)),
+                Storage::MeshRules => {
+                    (self.mesh_rules(team).await?.first()).map(|(caller, callee)| {
+                        format!("the mesh rule for calls from {caller} to {callee}")
+                    })
+                }
             };
             if found.is_some() {
                 return Ok(found);
@@ -103,8 +112,30 @@ impl Teams {
         Ok(all
             .iter()
             .filter_map(Session::decode)
-            .filter(|own| own.team.as_deref() == Some(team))
+            .filter(|session| session.team.as_deref() == Some(team))
             .collect())
+    }
+
+    /// The caller and the callee of each rule in which one of the team's services is the caller.
+    async fn mesh_rules(&self, team: &str) -> Result<Vec<(String, String)>, String> {
+        let rules = Rules::read(&self.kv).await;
+        let rules = rules.map_err(|error| format!("cannot read the mesh's rules: {error}"))?;
+        let found =
+            rules.iter().filter(|(caller, ..)| teams::owner(caller.as_bytes()) == Some(team));
+        Ok(found.map(|(caller, callee, _)| (caller.into(), callee.into())).collect())
+    }
+
+    /// Describes a route to a service with the team's prefix. Routes stay when a team is deleted, because
+    /// they are the operator's file, and a new team must not get their requests.
+    pub(super) async fn any_route(&self, team: &str) -> Result<Option<String>, String> {
+        let current = RouteStore::new(&self.kv).current().await;
+        let text = current.map_err(|error| format!("the routes: {error}"))?.text;
+        let table = RouteTable::parse(&text).map_err(|error| format!("the routes: {error}"))?;
+        let leads_to_team = |target: &Target| {
+            target.addresses.is_empty() && teams::owner(target.service.as_bytes()) == Some(team)
+        };
+        let found = table.routes().iter().find(|route| route.targets.iter().any(leads_to_team));
+        Ok(found.map(|route| format!("the gateway's route {}", route.name)))
     }
 
     /// The limit 0 stands for all.
@@ -162,6 +193,14 @@ impl Deletion<'_> {
                 self.confirm().await?;
                 for session in sessions {
                     kv.txn(session.invalidate_txn()).await.map_err(text)?;
+                }
+                Ok(())
+            }
+            Storage::MeshRules => {
+                let rules = self.teams.mesh_rules(self.name).await?;
+                self.confirm().await?;
+                for (caller, callee) in rules {
+                    Rules::delete(kv, &caller, &callee).await.map_err(text)?;
                 }
                 Ok(())
             }

@@ -51,12 +51,16 @@ class Names(BucketTest):
             self.assertEqual(Signed("PUT", f"/{self.bucket}/k", UNSIGNED, {"Host": host}).send(), code, host)
         self.assertEqual(Signed("GET", "/?list-type=2", UNSIGNED, {"Host": "absent.s3"}).send(b""), "NoSuchBucket")
 
-    def test_a_name_below_localhost_is_a_bucket_only_if_that_exists(self) -> None:
+    def test_a_name_below_localhost_is_a_bucket_unless_it_names_the_service(self) -> None:
         for host, method, path, body, code in [
-            ("objects", "PUT", f"/{self.bucket}/a", b"x", "200"),
+            ("minio", "PUT", f"/{self.bucket}/a", b"x", "200"),
             ("s3.shop", "PUT", f"/{self.bucket}/b", b"x", "200"),
-            ("objects", "GET", "/", b"", "200"),
-            ("objects", "PUT", "/by-path", b"", "200"),
+            ("minio", "GET", "/", b"", "200"),
+            ("minio", "PUT", "/by-path", b"", "200"),
+            ("by-host", "GET", f"/{self.bucket}/a", b"", "NoSuchBucket"),
+            ("by-host", "PUT", f"/{self.bucket}/d", b"x", "NoSuchBucket"),
+            ("by-host", "DELETE", f"/{self.bucket}/a", b"", "NoSuchBucket"),
+            ("by-host", "PUT", "/reports/", b"", "NoSuchBucket"),
             (self.bucket, "PUT", "/by-path/c", b"x", "200"),
             ("by-host", "HEAD", "/", b"", "404"),
             ("by-host", "GET", "/?list-type=2", b"", "NoSuchBucket"),
