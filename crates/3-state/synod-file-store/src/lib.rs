@@ -19,5 +19,5 @@ pub use fence::Fence;
 pub use id_range::IdRange;
 pub use index::{
     Attempt, Backlog, BucketReport, Expiry, ExpiryPage, ExpiryStep, Index, IndexActivity,
-    IndexCommand, IndexQuery, Piece, top_directory,
+    IndexCommand, IndexQuery, Piece, TEAM_ENTRY_BYTES, top_directory,
 };

@@ -101,15 +101,18 @@ fn is_limited(writer_is_node: bool, put: &PutRequest) -> bool {
 /// Whether a put may use a team's allowance beyond its quota. With that, the team can still empty its queues,
 /// cancel its jobs, report its health and release its locks.
 fn changes_state(put: &PutRequest, command: &Command) -> bool {
-    let deletes = |op: &TxnOp| matches!(op, TxnOp::DeleteRange(_));
-    let replaces_record = matches!(command, Command::Txn(txn) if txn.success.iter().any(deletes));
+    let ends_state = |op: &TxnOp| match op {
+        TxnOp::Put(other) => other.key.starts_with(b"synod/consul/locks/"),
+        other => matches!(other, TxnOp::DeleteRange(_)),
+    };
+    let is_transition = matches!(command, Command::Txn(txn) if txn.success.iter().any(ends_state));
     put.key.starts_with(b"synod/")
         && put.key.len() + put.value.len() <= MAX_STATE_BYTES
         && !put.ignore_value
         && (put.lease != LeaseId::NONE
             || put.value.is_empty()
             || put.key.starts_with(b"synod/services/")
-            || replaces_record)
+            || is_transition)
 }
 
 const MAX_STATE_BYTES: usize = 4096;

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use synod_base::teams;
-use synod_file_store::{IndexQuery, top_directory};
+use synod_file_store::{IndexQuery, TEAM_ENTRY_BYTES, top_directory};
 use synod_files::objects::{DRAFT_PREFIX, ObjectChange, Publication, without_draft_prefix};
 use synod_files::{Call, FileError, Layout, Rename};
 use synod_tables::QuotaTarget;
@@ -23,6 +23,8 @@ pub(crate) enum Growth<'a> {
     Chunk(&'a str, u64),
     File(&'a str, u64),
     Part(&'a str, u64),
+    /// A bucket or a multipart upload, which has no contents yet.
+    Entry(&'a str),
     Move(&'a Rename),
     Publication(&'a Publication),
 }
@@ -45,6 +47,9 @@ impl<'a> Growth<'a> {
             ObjectChange::Put { path, contents, .. } => Growth::File(path, contents.size_bytes()),
             ObjectChange::PutPart { upload, contents, .. } => {
                 Growth::Part(&upload.path, contents.size_bytes())
+            }
+            ObjectChange::CreateBucket(path) | ObjectChange::CreateMultipart { path, .. } => {
+                Growth::Entry(path)
             }
             ObjectChange::Move { rename, .. } => Growth::Move(rename),
             ObjectChange::Publish(publication) => Growth::Publication(publication),
@@ -87,7 +92,11 @@ impl FileService {
             }
             Growth::File(path, bytes) | Growth::Part(path, bytes) => {
                 let Some(team) = owner(path) else { return Ok(()) };
-                self.router.check_team_quota(team, bytes).await
+                self.router.check_team_quota(team, bytes + TEAM_ENTRY_BYTES).await
+            }
+            Growth::Entry(path) => {
+                let Some(team) = owner(path) else { return Ok(()) };
+                self.router.check_team_quota(team, TEAM_ENTRY_BYTES).await
             }
             Growth::Move(rename) => return Box::pin(self.check_moves_to_teams(all, rename)).await,
             // A draft already counts for its team.
@@ -153,7 +162,7 @@ impl FileService {
                     let is_emptied = keep_as.is_some() && draft.target.matches('/').count() == 1;
                     draft_bytes <= if is_emptied { limit } else { free }
                 }
-                Growth::Move(_) | Growth::None => affected <= free,
+                Growth::Move(_) | Growth::Entry(_) | Growth::None => affected <= free,
             };
             if !fits {
                 return Err(FileError::QuotaExceeded(target.refusal(limit)));
@@ -183,7 +192,7 @@ fn affected_files(growth: Growth<'_>) -> BTreeMap<String, Vec<String>> {
             moves.for_each(|[from, to]| add(&to, &from));
         }
         Growth::Publication(Publication { draft, .. }) => add(&draft.target, &draft.anchor()),
-        Growth::None => {}
+        Growth::Entry(_) | Growth::None => {}
     }
     affected
 }

@@ -63,7 +63,7 @@ pub fn is_secure() -> bool {
 
 /// Whether the fault search also runs its workloads as a team.
 pub fn has_team() -> bool {
-    is_on("SYNOD_TEST_TEAM")
+    std::env::var_os("SYNOD_TEST_SECURE").is_some_and(|value| value == "team")
 }
 
 fn is_on(variable: &str) -> bool {

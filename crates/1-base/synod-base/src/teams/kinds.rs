@@ -36,11 +36,10 @@ pub enum Storage {
 }
 
 /// In the order of their deletion. Jobs come first, because they write to the others.
-pub const KINDS: [Kind; 26] = [
+pub const KINDS: [Kind; 25] = [
     granted("jobs", "synod/jobs/job/", Storage::OnlyKeys),
     granted("files of jobs", "synod/job-files/", Storage::OnlyKeys),
-    granted("outputs of jobs", "synod/outputs/", Storage::OnlyKeys),
-    granted("claims of outputs", "synod/output-owners/", Storage::OnlyKeys),
+    internal("outputs of jobs", "synod/outputs/", Storage::OnlyKeys),
     internal("job slots", JOB_SHARE_PREFIX, Storage::OnlyKeys),
     granted("tables", "synod/rows/", Storage::Table("")),
     granted("topics", "synod/topics/", Storage::Table("topic:")),

@@ -45,8 +45,7 @@ impl Index {
         if self.records.has_prefix(Section::Files, &prefix)? {
             return Err(FileError::Exists(prefix).into());
         }
-        let record: Option<Bucket> = self.take_counted(Section::Buckets, prefix.as_bytes())?;
-        record.ok_or_else(|| FileError::NoBucket(name.into()))?;
+        self.take_bucket(&prefix)?.ok_or_else(|| FileError::NoBucket(name.into()))?;
         self.stop_expiry(name);
         Ok(self.abort_multiparts_below(&prefix)?)
     }
@@ -63,9 +62,16 @@ impl Index {
 
     pub(super) fn save_bucket(&mut self, bucket: &Bucket) -> Result<(), EngineError> {
         let name = directory_prefix(&bucket.name);
-        self.take_counted::<Bucket>(Section::Buckets, name.as_bytes())?;
+        self.take_bucket(&name)?;
         self.put_counted(Section::Buckets, name.as_bytes(), bucket);
+        self.directories.update_bucket(bucket, u64::saturating_add);
         Ok(())
+    }
+
+    /// Removes the record of the bucket with this directory, if there is one.
+    pub(super) fn take_bucket(&mut self, directory: &str) -> Result<Option<Bucket>, EngineError> {
+        let bucket = self.take_counted::<Bucket>(Section::Buckets, directory.as_bytes())?;
+        Ok(bucket.inspect(|bucket| self.directories.update_bucket(bucket, u64::saturating_sub)))
     }
 
     pub(super) fn check_bucket_of(&self, path: &str) -> Result<(), Failure> {

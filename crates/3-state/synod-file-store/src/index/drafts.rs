@@ -53,7 +53,7 @@ impl Index {
         self.remove(&anchor)?;
         let drafts = directory_prefix(top_directory(&prefix).unwrap_or_default());
         if !self.records.has_prefix(Section::Files, &drafts)? {
-            self.take_counted::<Bucket>(Section::Buckets, drafts.as_bytes())?;
+            self.take_bucket(&drafts)?;
         }
         Ok(())
     }

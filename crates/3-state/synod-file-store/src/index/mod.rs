@@ -23,4 +23,4 @@ pub use expiry::{Expiry, ExpiryPage, ExpiryStep};
 pub use machine::{Index, IndexActivity};
 pub use pieces::Piece;
 pub use properties::BucketReport;
-pub use usage::top_directory;
+pub use usage::{TEAM_ENTRY_BYTES, top_directory};

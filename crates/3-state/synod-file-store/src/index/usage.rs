@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 
 use synod_base::teams;
 use synod_request::files::FileInfo;
-use synod_request::objects::DRAFT_PREFIX;
+use synod_request::objects::{Bucket, DRAFT_PREFIX};
 use synod_storage::engine::EngineError;
 
 use super::multipart::Session;
@@ -44,6 +44,13 @@ impl DirectorySizes {
         }
     }
 
+    /// Adds or subtracts a bucket's record, which counts only for its team.
+    pub fn update_bucket(&mut self, bucket: &Bucket, change: fn(u64, u64) -> u64) {
+        if let Some(sizes) = self.0.get_mut() {
+            update_team(sizes, &bucket.name, bucket_bytes(bucket), change);
+        }
+    }
+
     pub fn of(&self, records: &Records, directory: &str) -> Result<u64, EngineError> {
         Ok(self.all(records)?.directories.get(directory).copied().unwrap_or(0))
     }
@@ -70,6 +77,10 @@ impl DirectorySizes {
                 update(&mut sizes, &file.path, file.size_bytes, u64::saturating_add);
                 true
             })?;
+            records.scan(Section::Buckets, &[], None, |bucket: Bucket| {
+                update_team(&mut sizes, &bucket.name, bucket_bytes(&bucket), u64::saturating_add);
+                true
+            })?;
             records.scan(
                 Section::Sessions,
                 &[],
@@ -84,15 +95,30 @@ impl DirectorySizes {
     }
 }
 
-fn update(sizes: &mut Sizes, path: &str, bytes: u64, change: fn(u64, u64) -> u64) {
-    let team = teams::owner(path.strip_prefix(DRAFT_PREFIX).unwrap_or(path).as_bytes());
-    for (all, name) in [(&mut sizes.directories, top_directory(path)), (&mut sizes.teams, team)] {
-        let Some(name) = name else { continue };
-        match change(all.get(name).copied().unwrap_or(0), bytes) {
-            0 => all.remove(name),
-            bytes => all.insert(name.into(), bytes),
-        };
-    }
+fn bucket_bytes(bucket: &Bucket) -> u64 {
+    let properties = bucket.properties.iter().map(|(name, value)| name.len() + value.len());
+    TEAM_ENTRY_BYTES + properties.sum::<usize>() as u64
 }
 
+/// Adds or subtracts a file or an upload.
+fn update(sizes: &mut Sizes, path: &str, bytes: u64, change: fn(u64, u64) -> u64) {
+    update_sum(&mut sizes.directories, top_directory(path), bytes, change);
+    update_team(sizes, path, bytes + TEAM_ENTRY_BYTES, change);
+}
+
+fn update_team(sizes: &mut Sizes, path: &str, bytes: u64, change: fn(u64, u64) -> u64) {
+    let team = teams::owner(path.strip_prefix(DRAFT_PREFIX).unwrap_or(path).as_bytes());
+    update_sum(&mut sizes.teams, team, bytes, change);
+}
+
+fn update_sum(all: &mut ByName, name: Option<&str>, bytes: u64, change: fn(u64, u64) -> u64) {
+    let Some(name) = name else { return };
+    match change(all.get(name).copied().unwrap_or(0), bytes) {
+        0 => all.remove(name),
+        bytes => all.insert(name.into(), bytes),
+    };
+}
+
+/// What a file, an upload or a bucket costs its team for its name and metadata, even if it is empty.
+pub const TEAM_ENTRY_BYTES: u64 = 1024;
 const MAX_REPORTED: usize = 256;

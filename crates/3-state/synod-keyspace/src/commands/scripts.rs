@@ -29,7 +29,7 @@ pub(super) const COMMANDS: Family = &[
     ("script|load", |db, args| {
         with_lua(db, args, |db, args, lua| {
             let is_for_eval = db.caller.loads_for_eval;
-            // Only the scripts of `EVAL` are evicted.
+            // `EVAL` still runs at the quota, without storing its script.
             ensure(is_for_eval || !db.caller.exceeds_team_quota, TEAM_QUOTA)?;
             load(db, lua, args.word()?, is_for_eval).map(Reply::bulk)
         })
@@ -73,7 +73,7 @@ fn load(db: &mut Db, lua: &mut ScriptCache, text: &[u8], is_for_eval: bool) -> R
         .permissions
         .as_ref()
         .is_none_or(|permissions| permissions.has_some_key(Need::Write));
-    if may_store && !db.is_full {
+    if may_store && !db.is_full && !db.caller.exceeds_team_quota {
         match is_for_eval {
             true => store_evictable(db, &sha, text, &mut lua.used)?,
             false => store(db, &sha, text)?,

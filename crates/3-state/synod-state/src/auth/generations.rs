@@ -2,7 +2,7 @@
 //!
 //! The cluster counts deletions of users, and a user's generation is that count at its creation. So nothing
 //! is kept of a deleted user, and a new password, which ends other credentials, changes no generation. Unlike
-//! auth revisions, generations are the same after a restore.
+//! auth revisions, users' generations are the same after a restore.
 //!
 //! Generation 0 has no record. It is that of all users until the first deletion in format 6.
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use synod_backup::{Bump, HashCheck, Snapshot, restore_keys};
 use synod_base::disk::RealDisk;
-use synod_base::{ConsensusProtocol, Instant, Revision};
+use synod_base::{ConsensusProtocol, FormatVersion, Instant, Revision};
 use synod_node::{LogRetention, NodeConfig, PieceSize, Rules, Storage, boot};
 use synod_state::kv::Imported;
 use synod_storage::engine::{Engine, EngineError, FjallEngine, FjallOptions};
@@ -147,6 +147,9 @@ pub(super) fn fill<T, E: From<RestoreFailure>>(
         FileStore::open(Arc::new(RealDisk::new(folder.path()))).map_err(RestoreFailure::from)?;
     files.set_format(origin.identity.format);
     let (state, rest) = write_state(&Storage { engine: engine.clone(), files }, &origin)?;
+    if origin.identity.format >= FormatVersion::V6 {
+        users::skip_generations(&*engine).map_err(RestoreFailure::from)?;
+    }
     let Origin { mut identity, start, known, .. } = origin;
     if known.len() > 1 {
         identity.cluster = restored_cluster_id(identity.cluster, &state);

@@ -86,6 +86,20 @@ pub(super) fn import(from: &records::Auth, engine: &dyn Engine) -> Result<(), Im
     Ok(engine.write(batch)?)
 }
 
+/// The original cluster may have created and deleted users after the backup. This keeps their certificates
+/// from being valid for new users of the restored one. All members that restore one backup skip alike.
+pub(super) fn skip_generations(engine: &dyn Engine) -> Result<(), EngineError> {
+    let (mut auth, mut batch) = (Auth::open(engine)?, WriteBatch::default());
+    if auth.is_enabled() {
+        let next = auth.next_generation().saturating_add(SKIPPED_GENERATIONS);
+        auth.raise_next_generation(next, &mut batch);
+    }
+    engine.write(batch)
+}
+
+/// A generation ends with each deletion of a user.
+const SKIPPED_GENERATIONS: u32 = 1 << 16;
+
 /// Why users and roles were not imported.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ImportError {

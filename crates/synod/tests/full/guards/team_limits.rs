@@ -57,7 +57,7 @@ fn one_quota_covers_every_kind_of_data_and_its_usage_is_shown() {
     });
     teams
         .web("root")
-        .wait_for("/metrics", r#"synod_team_used_bytes{team="shop",kind="files"} 200000"#);
+        .wait_for("/metrics", r#"synod_team_used_bytes{team="shop",kind="files"} 202048"#);
     teams.web("shop").get("/console/teams").assert_contains("1.0 MiB").assert_lacks("blog");
     let listed = teams.run("shop", "quotas list").unwrap();
     assert!(listed.contains("shop--t") && !listed.contains("blog"), "{listed}");
@@ -110,6 +110,18 @@ fn a_team_at_its_quota_changes_states_only_within_an_allowance() {
     });
     let accepted = accepted.count();
     assert!((50..200).contains(&accepted), "{accepted}");
+}
+
+#[test]
+fn empty_files_use_up_a_quota() {
+    let teams = Teams::start(&[]);
+    teams.create("shop");
+    teams.run("root", "teams alter shop --quota 20KiB").unwrap();
+    wait_for("the quota", TIMEOUT, || (!write(&teams, WRITES[4], 0)).then_some(()));
+    let create =
+        |number| teams.web("shop").send("PUT", &format!("/synod/v1/files/shop--d/{number}"), "");
+    let created = (0..100).take_while(|number| create(*number).status < 300).count();
+    assert!(created <= 20, "{created}");
 }
 
 #[test]

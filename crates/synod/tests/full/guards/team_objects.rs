@@ -172,7 +172,6 @@ const ROWS: &[Row] = &[
     },
     keys("files of jobs"),
     keys("outputs of jobs"),
-    keys("claims of outputs"),
     keys("job slots"),
     keys("consumer groups of jobs"),
     keys("transactional IDs of jobs"),
@@ -303,13 +302,12 @@ fn a_team_lists_only_the_leases_of_its_keys() {
 }
 
 #[test]
-fn a_teams_jobs_write_to_its_keys_topics_and_directories() {
+fn a_teams_jobs_write_to_its_topics_and_directories() {
     let Node { teams, .. } = &Node::start();
     teams.web("shop").send("PUT", "/synod/v1/files/shop--in", "a b a\n");
-    let store = format!("--store {} --staging .", teams.cluster.endpoints());
+    let store = format!("--store {}", teams.cluster.endpoints());
     for line in [
         "run wordcount synod://shop--in --output topic://shop--counts",
-        "run wordcount synod://shop--in --output kv://shop--counts/",
         "run top-k synod://shop--in --reduces 2 --output synod://shop--top",
     ] {
         let mut command = synod(&Vec::from_iter(line.split(' ').chain(store.split(' '))));
@@ -317,7 +315,7 @@ fn a_teams_jobs_write_to_its_keys_topics_and_directories() {
         let output = command.output().unwrap();
         assert!(output.status.success(), "{line}: {output:?}");
     }
-    assert_eq!(teams.run("shop", "get shop--counts/a").unwrap(), "shop--counts/a\n2\n");
+    assert!(teams.run("shop", "topics consume shop--counts").unwrap().contains('2'));
     teams.run("root", "teams delete shop").unwrap();
     assert!(!teams.run("root", "topics groups").unwrap().contains("shop"));
 }
@@ -347,7 +345,7 @@ fn a_name_that_is_in_use_is_refused_before_anything_changes() {
     teams.web("root").send("PUT", "/synod/v1/files/three--bucket/a", "x");
     let routes = "[[route]]\nname = 'site'\npath_prefix = '/'\nservice = 'four--web'";
     std::fs::write(teams.cluster.folder().join("routes.toml"), routes).unwrap();
-    teams.run("root", "routes apply routes.toml").unwrap();
+    teams.run("root", "gateway apply routes.toml").unwrap();
     for (name, reason) in [
         ("four", "in use by the gateway's route site"),
         ("one", "in use by the key one--key"),

@@ -80,6 +80,8 @@ fn a_certificate_does_not_log_in_as_a_later_user_of_its_name() {
     let mut restored = Node::new("new", folder.path());
     let member = format!("--name new --initial-cluster new={}", restored.peer());
     succeed(&node, &format!("backups restore {root}/backups --data {root}/new {member}"));
+    succeed(&node, "users delete shop");
+    let after_backup = create(&node, "after-backup");
     node.kill();
     let flags = format!("--authority-key {} {flags}", path(&node, "authority.key"));
     restored.arguments = flags.split_whitespace().map(String::from).collect();
@@ -88,6 +90,6 @@ fn a_certificate_does_not_log_in_as_a_later_user_of_its_name() {
     assert_eq!([&first, &second].map(|file| writes_key(&restored, file)), [false, true]);
     succeed(&restored, "users delete shop");
     let third = create(&restored, "third");
-    let files = [&first, &second, &third];
-    assert_eq!(files.map(|file| writes_key(&restored, file)), [false, false, true]);
+    let files = [&first, &second, &after_backup, &third];
+    assert_eq!(files.map(|file| writes_key(&restored, file)), [false, false, false, true]);
 }

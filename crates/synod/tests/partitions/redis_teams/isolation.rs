@@ -155,6 +155,10 @@ fn a_team_at_its_quota_can_delete_but_not_add() {
              STRLEN page:2 -> 50000"
         ),
     );
+    for number in 0..40 {
+        small.call(&["EVAL", &format!("return {number} --{page}"), "0"]);
+    }
+    assert!(small.info("used_memory") < 2e6);
     fill(&mut teams.client("shop", 0));
     talk(&mut small, "FLUSHALL -> OK");
     wait_for("room", TIMEOUT, || (set(&mut small, "again") == "OK").then_some(()));

@@ -81,7 +81,7 @@ async fn every_route_obeys_roles() {
     assert_eq!(call(&with_token(&nobody, "reader"), "GET /t").0, 200);
     for (request, who) in [
         // The list has only the tables whose rows the user may read.
-        ("GET", "lister reader both"),
+        ("GET", "lister reader both other"),
         ("GET /t", "reader both"),
         ("GET /t/locate/1", "reader both"),
         ("GET /t/rows", "reader both"),

@@ -28,7 +28,11 @@ const SETTINGS: [Setting; 6] = [
     Setting { name: "wal-dir", variable: "SYNOD_TEST_WAL_DIR", values: &[None, Some("1")] },
     Setting { name: "memory", variable: "SYNOD_MEMORY_BUDGET", values: &[None, Some("128MiB")] },
     Setting { name: "consensus", variable: "SYNOD_CONSENSUS", values: &[None, Some("paxos")] },
-    Setting { name: "secure", variable: "SYNOD_TEST_SECURE", values: &[None, Some("1")] },
+    Setting {
+        name: "secure",
+        variable: "SYNOD_TEST_SECURE",
+        values: &[None, Some("1"), Some("team")],
+    },
 ];
 
 /// The variables to set, and with `None` to remove, for one test.
@@ -135,7 +139,7 @@ mod tests {
     #[test]
     fn seeds_reach_every_combination_and_the_gate_has_none() {
         let chooser = Chooser::parse("", Vec::new()).unwrap();
-        assert_eq!(chosen(&chooser, "synod/full::faults::damage").len(), 3 * 3 * 2 * 2 * 2 * 2);
+        assert_eq!(chosen(&chooser, "synod/full::faults::damage").len(), 3 * 3 * 2 * 2 * 2 * 3);
         assert_eq!(chosen(&chooser, "synod/store::tls").len(), 3 * 3 * 2 * 2 * 2);
         assert_eq!(chooser.choose(None, "synod/store::tls").to_string(), "");
     }
