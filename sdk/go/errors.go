@@ -10,7 +10,7 @@ import (
 var (
 	ErrInvalid      = errors.New("synod: the request is malformed or too large")
 	ErrAccessDenied = errors.New("synod: access denied")
-	// ErrNotFound is about a row, task, schedule, topic or channel. A missing table does not match it.
+	// ErrNotFound is about a row, index, task, schedule, topic or channel. A missing table does not match it.
 	ErrNotFound = errors.New("synod: not found")
 	ErrNoTable  = errors.New("synod: no such table")
 	// ErrConflict means that a lock is held, a counter was not changed, or a task is running.
@@ -64,6 +64,7 @@ var errorsByCode = map[string]error{
 	"forbidden":         ErrAccessDenied,
 	"not_found":         ErrNotFound,
 	"no_such_row":       ErrNotFound,
+	"no_such_index":     ErrNotFound,
 	"no_such_table":     ErrNoTable,
 	"conflict":          ErrConflict,
 	"already_committed": ErrAlreadyCommitted,

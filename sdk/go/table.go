@@ -132,28 +132,34 @@ func (t Table) Scan(ctx context.Context, start, end string) iter.Seq2[Row, error
 func (t Table) ScanWith(ctx context.Context, options ScanOptions) iter.Seq2[Row, error] {
 	return func(yield func(Row, error) bool) {
 		query, cursorName := options.query()
-		for left := cmp.Or(options.Limit, math.MaxInt); left != 0; {
-			query.Set("limit", strconv.Itoa(min(left, pageRows)))
-			var page struct {
-				Rows []Row
-				Next *string
-			}
-			path := pathOf("tables", t.name, "rows") + "?" + strings.ReplaceAll(query.Encode(), "+", "%20")
-			if err := t.client.call(ctx, request{noEffect, "GET", path, nil}, &page); err != nil {
-				yield(Row{}, err)
-				return
-			}
-			for _, row := range page.Rows {
-				if !yield(row, nil) {
-					return
-				}
-			}
-			if page.Next == nil {
-				return
-			}
-			query.Set(cursorName, *page.Next)
-			left -= len(page.Rows)
+		t.readPages(ctx, pathOf("tables", t.name, "rows"), query, cursorName, options.Limit, yield)
+	}
+}
+
+func (t Table) readPages(
+	ctx context.Context, route string, query url.Values, cursorName string, limit int, yield func(Row, error) bool,
+) {
+	for left := cmp.Or(limit, math.MaxInt); left != 0; {
+		query.Set("limit", strconv.Itoa(min(left, pageRows)))
+		var page struct {
+			Rows []Row
+			Next *string
 		}
+		path := route + "?" + strings.ReplaceAll(query.Encode(), "+", "%20")
+		if err := t.client.call(ctx, request{noEffect, "GET", path, nil}, &page); err != nil {
+			yield(Row{}, err)
+			return
+		}
+		for _, row := range page.Rows {
+			if !yield(row, nil) {
+				return
+			}
+		}
+		if page.Next == nil {
+			return
+		}
+		query.Set(cursorName, *page.Next)
+		left -= len(page.Rows)
 	}
 }
 

@@ -19,6 +19,7 @@ from ._errors import (
 )
 from ._trace import current_traceparent, trace
 from ._transaction import Committed, FailedStep, Fence, TaskName, Transaction
+from .aio._indexes import Index
 from .aio._queues import Schedule
 from .aio._services import Instance
 from .aio._topics import Record, RecordPage
@@ -38,6 +39,7 @@ __all__ = [
     "Error",
     "FailedStep",
     "Fence",
+    "Index",
     "Instance",
     "Invalid",
     "LeaseLost",

@@ -15,6 +15,7 @@ from ._encoding import Key, decode
 from ._errors import ChannelClosed, LeaseLost
 from ._loop import T, background_loop, blocking, run
 from ._transaction import TaskOptions, _Effects
+from .aio._indexes import IndexScan, IndexScanOptions, IndexValue
 from .aio._scan import Scan, ScanOptions
 from .aio._scope import Runs
 from .aio._services import Instance, Registration
@@ -34,6 +35,9 @@ class Table:
     deadline_ms = blocking(aio.Table.deadline_ms)
     put = blocking(aio.Table.put)
     delete = blocking(aio.Table.delete)
+    create_index = blocking(aio.Table.create_index)
+    drop_index = blocking(aio.Table.drop_index)
+    indexes = blocking(aio.Table.indexes)
 
     def update(self, key: Key, change: Callable[[Any], Any]) -> Any:
         """Stores and returns `change(value)`. It runs again after a conflict; an absent row is `None`.
@@ -58,6 +62,14 @@ class Table:
     ) -> Iterator[tuple[str, Any]]:
         """The rows from `start` to before `end`, in key order. This is not a snapshot."""
         scan = Scan(self._aio._transport, self._aio._path, start, end, options)
+        while scan.rows_left:
+            yield from run(scan.next_page(raw))
+
+    def scan_index(
+        self, name: str, *equal: IndexValue, raw: bool = False, **options: Unpack[IndexScanOptions]
+    ) -> Iterator[tuple[str, Any]]:
+        """The rows whose first fields have the values `equal`, in the index's order. Not a snapshot."""
+        scan = IndexScan(self._aio._transport, self._aio._path, name, equal, options)
         while scan.rows_left:
             yield from run(scan.next_page(raw))
 

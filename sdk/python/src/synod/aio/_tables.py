@@ -3,12 +3,13 @@
 import asyncio
 import random
 import uuid
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Sequence
 from typing import Any, Literal, Unpack
 
 from .._encoding import Fields, Key, decode, given, path, to_bytes
-from .._errors import ConditionFailed, Conflict, DuplicateTask, Invalid, LeaseLost, NotFound
+from .._errors import ConditionFailed, Conflict, DuplicateTask, Error, Invalid, LeaseLost, NotFound
 from .._transaction import Committed, FailedStep, TaskName, Transaction
+from ._indexes import Index, IndexScan, IndexScanOptions, IndexValue
 from ._scan import Scan, ScanOptions
 from ._transport import MAX_PAUSE_SECONDS, Effect, Transport
 
@@ -123,6 +124,37 @@ class Table:
     ) -> AsyncIterator[tuple[str, Any]]:
         """The rows from `start` to before `end`, in key order. This is not a snapshot."""
         scan = Scan(self._transport, self._path, start, end, options)
+        while scan.rows_left:
+            for row in await scan.next_page(raw):
+                yield row
+
+    async def create_index(self, name: str, fields: str | Sequence[str]) -> None:
+        """Indexes the rows by these fields, such as "owner" or "/address/city", and waits for the build.
+
+        An index that exists must have the same fields. The build continues if the caller stops waiting.
+        """
+        body = {"fields": [fields] if isinstance(fields, str) else list(fields)}
+        url, pause = self._path + path("indexes", name), 0.01
+        index = await self._transport.call(Effect.IDEMPOTENT, "PUT", url, body)
+        while not index["ready"]:
+            if index["obstacle"]:
+                raise Error(index["obstacle"], "quota_exceeded")
+            await asyncio.sleep(pause)
+            pause = min(2 * pause, MAX_PAUSE_SECONDS)
+            index = await self._transport.call(Effect.NONE, "GET", url)
+
+    async def drop_index(self, name: str) -> None:
+        await self._transport.call(Effect.NOT_IDEMPOTENT, "DELETE", self._path + path("indexes", name))
+
+    async def indexes(self) -> list[Index]:
+        found = await self._transport.call(Effect.NONE, "GET", self._path + path("indexes"))
+        return [Index(index["name"], index["fields"], index["ready"]) for index in found["indexes"]]
+
+    async def scan_index(
+        self, name: str, *equal: IndexValue, raw: bool = False, **options: Unpack[IndexScanOptions]
+    ) -> AsyncIterator[tuple[str, Any]]:
+        """The rows whose first fields have the values `equal`, in the index's order. Not a snapshot."""
+        scan = IndexScan(self._transport, self._path, name, equal, options)
         while scan.rows_left:
             for row in await scan.next_page(raw):
                 yield row
