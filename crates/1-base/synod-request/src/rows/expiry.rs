@@ -108,6 +108,7 @@ impl Query {
                 | Query::Scan { .. }
                 | Query::ScanReverse { .. }
                 | Query::ScanWithDeadlines { .. }
+                | Query::ScanIndex(_)
         )
     }
 }

@@ -2,6 +2,7 @@
 
 mod commit;
 mod expiry;
+mod index;
 mod key;
 mod outbox;
 mod spans;
@@ -10,6 +11,7 @@ mod view;
 
 pub use commit::*;
 pub use expiry::{ExpiringValue, Timed};
+pub use index::{INDEX_NUMBER_BYTES, IndexDefinition, IndexQuery, IndexSet};
 pub use key::{Key, Span};
 pub use outbox::*;
 pub use spans::SpanRows;
@@ -99,6 +101,11 @@ pub enum Command {
         value: Bytes,
         time_ms: u64,
     },
+    /// Adopts a newer set, and removes or builds one page of an index. Since format 6.
+    UpdateIndexes {
+        set: IndexSet,
+        may_build: bool,
+    },
 }
 
 /// The steps of a handover, in their order.
@@ -165,6 +172,8 @@ pub enum Query {
     ScanReverse { span: Span, limit: u32 },
     /// Like `Scan`, and each value is an [`ExpiringValue`]. Since format 6.
     ScanWithDeadlines { span: Span, limit: u32 },
+    /// Rows in the order of an index. Since format 6.
+    ScanIndex(Box<IndexQuery>),
     /// The next chunk of a handover.
     NextChunk {
         /// The handover's number.
@@ -248,13 +257,23 @@ pub enum Answer {
     Open(Vec<TxnId>),
     /// To `InLine`: a later command produces the answer, under this ticket. No router gets this.
     Deferred(u64),
+    /// To `UpdateIndexes`: an index is not complete yet.
+    Indexing {
+        added_bytes: u64,
+    },
+    /// To `UpdateIndexes`: the partition keeps another set, whose version is not lower.
+    OtherIndexes {
+        version: u64,
+    },
+    /// To `ScanIndex`: the partition has no complete index with this definition.
+    NotIndexed,
 }
 
 /// The statistics that a partition reports.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Summary {
     pub rows: u64,
-    /// The total size of the keys and values.
+    /// The total size of the keys, values and index entries.
     pub bytes: u64,
     /// Some transactions that have not ended here.
     pub open: Vec<TxnId>,
@@ -269,7 +288,7 @@ wire!(enum Command {
     36 => CommitAll(ids), 37 => ForgetAll(ids),
     70 => InLine(waiting), 71 => Dismiss { until_ms }, 72 => Read(query),
     73 => Remember { request, value, time_ms },
-    40 => Outbox(command), 50 => Mark(mark),
+    40 => Outbox(command), 50 => Mark(mark), 80 => UpdateIndexes { set, may_build },
 });
 wire!(enum Step { 0 => Expect(span), 1 => Offer(span), 2 => Ingest(chunk), 3 => Seal, 4 => Clear });
 wire!(enum Cursor { 0 => Rows(key), 1 => Journal(count), 30 => Receipts(key) });
@@ -279,6 +298,7 @@ wire!(enum Query {
     60 => ScanReverse { span, limit }, 61 => Expired, 62 => ScanWithDeadlines { span, limit },
     0 => Txn(txn), 1 => Scan { span, limit }, 2 => NextChunk { number, from }, 3 => LoadSplitKey,
     30 => Receipt { request, time_ms }, 31 => OpenInBlock(id), 40 => Backlogs,
+    80 => ScanIndex(query),
 });
 wire!(enum Answer {
     60 => Expired(keys),
@@ -289,5 +309,6 @@ wire!(enum Answer {
     33 => RequestIdReused, 34 => NotANumber(key), 35 => Aborted, 36 => Closed { at_ms },
     37 => Open(ids), 70 => Deferred(ticket),
     40 => OutboxFull(why), 41 => OutboxHeld, 42 => LastChunk(last), 43 => Backlogs(all),
+    80 => Indexing { added_bytes }, 81 => OtherIndexes { version }, 82 => NotIndexed,
 });
 wire!(struct Summary { rows, bytes, open });

@@ -152,6 +152,10 @@ impl Rows {
     ) -> Result<Answer, EngineError> {
         let expired = match (query, &answer) {
             (Query::Txn(txn), _) => self.expired_among(&mut txn.keys())?,
+            (Query::ScanIndex(query), Answer::Page(page)) if self.deadlines.may_have_passed() => {
+                let rows = page.rows.iter().map(|(position, _)| query.index.row_at(position));
+                self.expired_among(&mut Vec::from_iter(rows).iter())?
+            }
             (_, Answer::Page(page)) => {
                 self.expired_among(&mut page.rows.iter().map(|row| &row.0))?
             }

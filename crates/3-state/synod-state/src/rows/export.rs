@@ -7,12 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use synod_base::GroupId;
-use synod_request::rows::{Key, Span, TxnId};
+use synod_request::rows::{IndexDefinition, IndexSet, Key, Span, TxnId};
 use synod_storage::engine::{EngineError, Scope, Space};
 
 use super::handover::Role;
 use super::prepared::{PREFIX, Record};
-use super::{HEADER, Header, decode};
+use super::{HEADER, Header, decode, indexes};
 
 /// Pass it the keys of all partitions: first those that are not rows, and then the rows.
 #[derive(Debug, Default)]
@@ -24,6 +24,8 @@ pub struct TableExport {
     /// Of each row, in each partition that stores it.
     deadlines: BTreeMap<Key, Vec<(GroupId, u64)>>,
     prepared_deadlines: BTreeMap<Key, u64>,
+    /// The newest that any partition has.
+    indexes: IndexSet,
 }
 
 impl TableExport {
@@ -55,6 +57,12 @@ impl TableExport {
                     }
                 }
             },
+            Some((Space::Meta, indexes::KEY)) => {
+                let set = decode::<indexes::Record>(value)?.to_set();
+                if set.version > self.indexes.version {
+                    self.indexes = set;
+                }
+            }
             Some((Space::Meta, key)) => {
                 if let Some(row) = Key::from_stored(key).row_of_deadline() {
                     self.deadlines.entry(row).or_default().push((group, decode(value)?));
@@ -79,6 +87,12 @@ impl TableExport {
     pub fn finish(&self) -> impl Iterator<Item = (Key, Bytes)> {
         let committed = self.prepared.iter().filter(|(key, _)| self.is_replaced(key));
         committed.filter_map(|(key, (_, value))| Some((key.clone(), value.clone()?)))
+    }
+
+    /// The table's secondary indexes.
+    #[must_use]
+    pub fn indexes(&self) -> &[IndexDefinition] {
+        &self.indexes.indexes
     }
 
     /// When one of the table's rows expires, in milliseconds since 1970.

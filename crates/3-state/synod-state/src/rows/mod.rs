@@ -10,6 +10,7 @@ mod commit;
 mod expiry;
 mod export;
 mod handover;
+mod indexes;
 mod line;
 mod load_sample;
 mod outbox;
@@ -38,6 +39,8 @@ use commit::Admission;
 use expiry::Deadlines;
 pub use export::TableExport;
 use handover::Role;
+use indexes::Indexes;
+pub use indexes::verify_indexes;
 use line::Line;
 use load_sample::LoadSample;
 use outbox::Outbox;
@@ -53,6 +56,7 @@ pub struct Rows {
     unwritten: BTreeMap<Key, Option<Bytes>>,
     cache: RowCache,
     deadlines: Deadlines,
+    indexes: Indexes,
     header: Header,
     prepared: Prepared,
     line: Line,
@@ -90,6 +94,7 @@ impl Machine for Rows {
         let prepared = Prepared::load(&*engine)?;
         Ok(Rows {
             deadlines: Deadlines::load(&*engine)?,
+            indexes: Indexes::load(&*engine)?,
             outbox: Outbox::load(&*engine)?,
             line: Line::load(&*engine)?,
             admission: Admission::load(&*engine)?,
@@ -116,6 +121,7 @@ impl Machine for Rows {
                 matches!(chunk.from, Cursor::Rows(_) | Cursor::Receipts(_))
             }
             Command::Outbox(OutboxCommand::Scan(_)) | Command::Remember { .. } => true,
+            Command::UpdateIndexes { may_build, .. } => *may_build,
             Command::InLine(waiting) => Command::from_bytes(waiting.command.clone())
                 .is_ok_and(|own| !matches!(own, Command::InLine(_)) && Rows::needs_room(&own)),
             _ => false,
@@ -137,6 +143,7 @@ impl Machine for Rows {
 
     fn before_write(&mut self, batch: &mut WriteBatch) {
         batch.put(Space::Meta, HEADER, self.header.to_bytes());
+        self.indexes.save(batch);
         self.outbox.save(batch);
         self.receipts.before_write(batch);
     }
@@ -144,6 +151,7 @@ impl Machine for Rows {
     fn on_written(&mut self) {
         self.unwritten.clear();
         self.deadlines.unwritten.clear();
+        self.indexes.unwritten.clear();
         self.receipts.on_written();
     }
 
@@ -154,7 +162,8 @@ impl Machine for Rows {
 
     fn summary(&self) -> Bytes {
         let open = self.prepared.oldest().take(REPORTED_TXNS).collect();
-        Summary { rows: self.header.rows, bytes: self.header.bytes, open }.to_bytes()
+        let bytes = self.header.bytes + self.indexes.size_bytes();
+        Summary { rows: self.header.rows, bytes, open }.to_bytes()
     }
 }
 
@@ -228,6 +237,9 @@ impl Rows {
                 Ok(self.with_outbox(*number, answer))
             }
             Command::Outbox(command) => self.apply_outbox_command(command, batch),
+            Command::UpdateIndexes { set, may_build } => {
+                self.update_indexes(set, *may_build, batch)
+            }
         }
     }
 
@@ -242,6 +254,7 @@ impl Rows {
                 self.with_deadlines(self.scan(span, *limit as usize)?)
             }
             Query::ScanReverse { span, limit } => self.scan_reverse(span, *limit as usize),
+            Query::ScanIndex(query) => self.scan_index(query),
             Query::NextChunk { number, from } => {
                 Ok(self.with_outbox(*number, self.next_chunk(*number, from)?))
             }
@@ -372,6 +385,7 @@ impl Rows {
             }
             None => batch.delete(Space::Data, key.stored().clone()),
         }
+        self.indexes.on_row_changed(key, old.as_ref(), value.as_ref(), batch);
         self.cache.remove(key);
         self.unwritten.insert(key.clone(), value.clone());
         self.header.role.journal_change(key, batch);

@@ -96,6 +96,15 @@ impl Prepared {
         Some((key.clone(), *holder))
     }
 
+    /// The rows that would be written if their transactions committed, with their new values.
+    pub fn puts(&self) -> impl Iterator<Item = (TxnId, &Key, &Bytes)> {
+        self.records.values().flat_map(|record| {
+            let writes = record.part.iter().flat_map(|part| &part.writes);
+            let rows = writes.filter(|(key, _)| !key.is_deadline());
+            rows.filter_map(|(key, value)| Some((record.id, key, value.as_ref()?)))
+        })
+    }
+
     fn hold(&mut self, record: Record) {
         let keys = record.part.iter().flat_map(Txn::keys);
         self.locks.extend(keys.map(|key| (key.clone(), record.id)));
