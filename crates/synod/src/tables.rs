@@ -2,11 +2,11 @@
 //! remote cluster, and [`Router`] for the node in this process.
 
 pub use synod_tables::{
-    ConsensusReport, DeletedTable, Expect, ExpiringValue, FailedStep, GroupId, Handover, Key,
-    MAX_KEY_BYTES, MAX_PAGE_ROWS, MAX_PARTITIONS, MAX_TXN_BYTES, MAX_TXN_STEPS, MAX_VALUE_BYTES,
-    Page, Partition, Router, Scan, Scheme, Settings, SiteChange, Span, Splitting, Summary, Table,
-    TableChange, TableConsensus, TableError, Tables, Transaction, TransactionResult, Txn,
-    TxnFinish, TxnRecord, TxnResult, TxnScope, TxnTask,
+    ConsensusReport, DeletedTable, Expect, ExpiringValue, FailedStep, GroupId, Handover, Index,
+    IndexPage, IndexScan, Key, MAX_KEY_BYTES, MAX_PAGE_ROWS, MAX_PARTITIONS, MAX_TXN_BYTES,
+    MAX_TXN_STEPS, MAX_VALUE_BYTES, Page, Partition, Router, Scan, Scheme, Settings, SiteChange,
+    Span, Splitting, Summary, Table, TableChange, TableConsensus, TableError, Tables, Transaction,
+    TransactionResult, Txn, TxnFinish, TxnRecord, TxnResult, TxnScope, TxnTask,
 };
 
 #[doc(hidden)]

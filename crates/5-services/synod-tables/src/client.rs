@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use synod_base::{ConsensusProtocol, GroupId, Wire};
 use synod_request::repair::Loss;
-use synod_request::rows::{ExpiringValue, Key, Page, Span, Txn, TxnResult};
+use synod_request::rows::{ExpiringValue, IndexDefinition, Key, Page, Span, Txn, TxnResult};
 
 use crate::ask::{Ask, Reply};
 use crate::catalog::SiteChange;
@@ -15,6 +15,7 @@ use crate::consensus::ConsensusReport;
 use crate::deletion::DeletedTable;
 use crate::error::TableError;
 use crate::function::TxnScope;
+use crate::index::{Index, IndexCall, IndexPage, IndexScan};
 use crate::overview::Overview;
 use crate::router::QuarantinedReplica;
 use crate::scan::Scan;
@@ -206,6 +207,50 @@ pub trait Tables: Clone + Send + Sync + 'static {
     /// Returns one page of a [`Scan`]. While [`Page::next`] is set, continue with [`Scan::cursor`].
     fn scan_rows(&self, table: &str, scan: &Scan) -> impl Future<Output = Result<Page>> + Send {
         async move { scan.run(self, table).await }
+    }
+
+    /// Returns one page of an [`IndexScan`]. While [`IndexPage::next`] is set, continue with
+    /// [`IndexScan::cursor`]. A scan is not a snapshot.
+    fn scan_index(
+        &self,
+        table: &str,
+        scan: &IndexScan,
+    ) -> impl Future<Output = Result<IndexPage>> + Send {
+        async move {
+            let call = IndexCall::Scan(Box::new(scan.clone()));
+            match self.ask(Ask::Index { table: table.into(), call }).await? {
+                Reply::IndexPage(page) => Ok(page),
+                _ => Err(TableError::unexpected()),
+            }
+        }
+    }
+
+    /// Indexes a table's JSON rows by these fields, such as `owner` or `/address/city`, and waits for the
+    /// build. That continues without the caller. A repetition with the same fields only waits.
+    fn create_index(
+        &self,
+        table: &str,
+        name: &str,
+        fields: &[&str],
+    ) -> impl Future<Output = Result<()>> + Send {
+        let fields = fields.iter().map(|&field| field.into()).collect();
+        create_index_and_wait(self, table, IndexDefinition { name: name.into(), fields })
+    }
+
+    /// Deletes an index. Its entries are removed in the background.
+    fn remove_index(&self, table: &str, name: &str) -> impl Future<Output = Result<()>> + Send {
+        let ask = Ask::Index { table: table.into(), call: IndexCall::Delete(name.into()) };
+        async move { self.ask(ask).await.map(drop) }
+    }
+
+    /// Returns a table's indexes, sorted by name.
+    fn list_indexes(&self, table: &str) -> impl Future<Output = Result<Vec<Index>>> + Send {
+        async move {
+            match self.ask(Ask::Index { table: table.into(), call: IndexCall::List }).await? {
+                Reply::Indexes(indexes) => Ok(indexes),
+                _ => Err(TableError::unexpected()),
+            }
+        }
     }
 
     /// Creates a table with the coordination group's consensus protocol, and waits until it serves.
@@ -402,5 +447,30 @@ async fn start_and_wait(tables: &impl Tables, name: &str, ask: Ask) -> Result<Ta
     ))
 }
 
+/// A build takes as long as the table is large, so only an error ends the wait early.
+async fn create_index_and_wait(
+    tables: &dyn DynTables,
+    table: &str,
+    definition: IndexDefinition,
+) -> Result<()> {
+    let (name, started_at) = (definition.name.clone(), tokio::time::Instant::now());
+    let ask = |call| tables.ask_boxed(Ask::Index { table: table.into(), call });
+    let mut index = Index::from_reply(ask(IndexCall::Create(definition)).await?, &name)?;
+    while !index.is_ready {
+        if let Some(obstacle) = index.obstacle {
+            return Err(TableError::QuotaExceeded(obstacle));
+        }
+        tokio::time::sleep((started_at.elapsed() / 10).clamp(MIN_BACKOFF, MAX_BACKOFF)).await;
+        let reply = ask(IndexCall::List).await.map_err(|error| {
+            TableError::Unknown(format!(
+                "the build of index {name} started, but checking its progress failed: {error}"
+            ))
+        })?;
+        index = Index::from_reply(reply, &name)?;
+    }
+    Ok(())
+}
+
 const COMPLETION_TIMEOUT: Duration = Duration::from_secs(120);
 const MIN_BACKOFF: Duration = Duration::from_millis(10);
+const MAX_BACKOFF: Duration = Duration::from_millis(500);

@@ -54,6 +54,9 @@ pub enum TableError {
     /// Choose another ID, or cancel the earlier task.
     #[error("the function was not committed, because the task ID {0:?} is taken")]
     DuplicateTask(String),
+    /// Create it first.
+    #[error("index {0:?} does not exist")]
+    NoSuchIndex(String),
 }
 
 impl TableError {
@@ -102,7 +105,7 @@ wire!(enum TableError {
     0 => Invalid(why), 1 => NoSuchTable(name), 2 => Exists(name), 3 => CrossPartition(name),
     4 => Forbidden(why), 5 => NoRoom, 6 => Unavailable(why), 7 => Unknown(why),
     60 => QuotaExceeded(why), 61 => TaskLost, 62 => AlreadyCommitted, 63 => OutOfBounds,
-    64 => DuplicateTask(id),
+    64 => DuplicateTask(id), 80 => NoSuchIndex(name),
 });
 
 #[cfg(test)]

@@ -15,6 +15,7 @@ mod draft;
 mod error;
 mod feed;
 mod function;
+mod index;
 mod kinds;
 mod overview;
 pub mod placement;
@@ -33,6 +34,8 @@ mod team;
 mod transaction;
 mod zones;
 
+#[doc(hidden)]
+pub use ask::AskKind;
 pub use ask::{Ask, Reply};
 pub use assignment::{
     Assignment, AssignmentError, Reassignment, TopicLayout, check_replica_list, replicas_for_factor,
@@ -47,6 +50,9 @@ pub use draft::{DraftCall, draft_name, final_name, is_draft};
 pub use error::TableError;
 pub use feed::{FEED_PREFIX, Feed, FeedSettings, FeedSource, FeedState, ValueFormat};
 pub use function::TxnScope;
+#[doc(hidden)]
+pub use index::IndexCall;
+pub use index::{Index, IndexPage, IndexScan};
 pub use kinds::TableKinds;
 pub use overview::{GroupStatus, Move, Overview};
 #[doc(hidden)]

@@ -15,6 +15,7 @@ use crate::consensus::TableProtocols;
 use crate::deletion::DELETION_PREFIX;
 use crate::error::TableError;
 use crate::feed::FEED_PREFIX;
+use crate::index::INDEX_PREFIX;
 use crate::placement::place;
 use crate::router::records::{CONFIG_PREFIX, KIND_PREFIX, Records, encode, encode_table, key_of};
 use crate::router::{StoredConfigs, TopicConfig};
@@ -97,13 +98,19 @@ impl RestoredCatalog {
         (format!("{CONFIG_PREFIX}{}", topic.name), encode(config))
     }
 
-    /// The keys and values that make all feeds scan again, if tables and topics are empty or incomplete.
+    /// The keys and values that make all feeds and indexes scan again, if tables and topics are empty or
+    /// incomplete.
     pub fn restarted_feeds(
         records: Vec<KeyValue>,
         is_empty: bool,
     ) -> Result<Vec<(String, Bytes)>, TableError> {
         let mut changed = Vec::new();
-        for (name, mut feed) in Records::decode(records)?.feeds {
+        let Records { feeds, indexes, .. } = Records::decode(records)?;
+        for (id, mut record) in indexes {
+            record.restart();
+            changed.push((format!("{INDEX_PREFIX}{id}"), encode(&record)));
+        }
+        for (name, mut feed) in feeds {
             feed.restart_scan();
             feed.may_differ = !is_empty;
             changed.push((format!("{FEED_PREFIX}{name}"), encode(&feed)));

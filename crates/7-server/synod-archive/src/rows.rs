@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use synod_base::GroupId;
 use synod_request::groups::{PartitionKind, StateChunk};
+use synod_request::rows::IndexDefinition;
 use synod_state::rows::TableExport;
 use synod_tables::{Key, Table, TableError};
 
@@ -50,6 +51,13 @@ impl TableRows {
     #[must_use]
     pub fn deadline_ms(&self, row: &Key) -> Option<u64> {
         self.export.deadline_ms(row)
+    }
+
+    /// The table's secondary indexes, which are known once all rows have been read.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn indexes(&self) -> &[IndexDefinition] {
+        self.export.indexes()
     }
 
     /// The next rows, which may be none. `None` after the end of an intact backup.

@@ -142,6 +142,7 @@ impl From<TableError> for Failure {
     fn from(error: TableError) -> Self {
         let hint = match error {
             TableError::NoSuchTable(_) => "; see `synod tables list`",
+            TableError::NoSuchIndex(_) => "; see `synod tables indexes list`",
             TableError::CrossPartition(_) => "; keep the keys in one partition, see `synod locate`",
             TableError::Unknown(_) => "; check whether it was applied before retrying",
             _ => "",

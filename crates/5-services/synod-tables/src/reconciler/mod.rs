@@ -190,6 +190,7 @@ struct Reconciler {
 enum Target {
     Table(String),
     Mark(String),
+    Indexes(String),
     Group(GroupId),
     Node(NodeId),
     Txn(GroupId, TxnId),
@@ -259,6 +260,9 @@ impl Reconciler {
         // The next round tries again.
         self.statuses.drafts.record(router.remove_abandoned_drafts(&overview.catalog).await);
         self.statuses.reassignments.record(router.complete_reassignments(&overview).await);
+        for table in router.tables_with_pending_indexes().await? {
+            self.begin(router, Operation::UpdateIndexes(table));
+        }
         self.statuses.end_round(|target| self.running.contains_key(target));
         Ok(overview)
     }
@@ -297,6 +301,7 @@ impl Reconciler {
             Operation::RemoveReplicas(node, _) => Target::Node(*node),
             Operation::ResolveTxn { group, id, .. } => Target::Txn(*group, *id),
             Operation::Mark(table) => Target::Mark(table.clone()),
+            Operation::UpdateIndexes(table) => Target::Indexes(table.clone()),
             Operation::Retire(_) => Target::Retired,
         };
         self.statuses.on_planned(&target);
@@ -328,6 +333,7 @@ async fn run(router: &Router, operation: Operation) -> Result<(), TableError> {
     match operation {
         Operation::Finish(table) => router.finish(&table).await,
         Operation::Mark(table) => router.mark(&table).await,
+        Operation::UpdateIndexes(table) => router.update_indexes(&table).await,
         Operation::Retire(groups) => router.retire(groups).await,
         Operation::ResolveTxn { table, group, id } => {
             router.retry_context(&table).resolve_txn(group, id).await

@@ -20,6 +20,8 @@ pub(super) enum Operation {
     Finish(String),
     /// Tell the partitions of this table that it is deleted or undeleted.
     Mark(String),
+    /// Have the partitions of this table build and remove indexes.
+    UpdateIndexes(String),
     Reconfigure {
         table: String,
         group: GroupId,

@@ -122,6 +122,7 @@ fn describe(operation: &Operation) -> String {
     match operation {
         Operation::Finish(table) => format!("finish creating, splitting or merging table {table}"),
         Operation::Mark(table) => format!("finish deleting or undeleting table {table}"),
+        Operation::UpdateIndexes(table) => format!("build or remove the indexes of table {table}"),
         Operation::Reconfigure { table, group, .. } => {
             format!("move group {group} of table {table}")
         }

@@ -21,6 +21,7 @@ use super::records::Records;
 use crate::catalog::{CATALOG_PREFIX, Catalog, MAX_PARTITIONS};
 use crate::deletion::MayPurge;
 use crate::error::TableError;
+use crate::index::record_name;
 use crate::kinds::TableKinds;
 use crate::placement::Load;
 use crate::table::{Table, original_name};
@@ -169,6 +170,7 @@ impl CatalogCopy {
                 *count = count.saturating_sub(table.all_partitions().count());
             }
         }
+        let ids = Vec::from_iter(tables.iter().map(record_name));
         Records {
             ledger_revision: all.ledger_revision,
             catalog: Catalog { tables, ledger: all.catalog.ledger.clone() },
@@ -178,6 +180,7 @@ impl CatalogCopy {
             configs: entries(&all.configs, &names),
             quotas: entries(&all.quotas, &names),
             feeds: all.feeds.clone(),
+            indexes: entries(&all.indexes, &ids.iter().map(String::as_str).collect()),
             teams: entries(&all.teams, &owners),
             deletions: entries(&all.deletions, &names),
             reused: all.reused.clone(),

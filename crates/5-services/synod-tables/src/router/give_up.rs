@@ -53,6 +53,7 @@ impl Router {
         }
         if !dry_run && !losses.is_empty() {
             self.mark_feeds_after_loss(name).await?;
+            self.restart_indexes(name).await?;
         }
         Ok(losses)
     }

@@ -206,6 +206,9 @@ impl RetryContext<'_> {
         let (number, giver) = (handover.number, handover.giver);
         let expect = Step::Expect(handover.span.clone());
         let mut wanted = self.step_target(handover, expect.clone()).await?;
+        if wanted.is_some() && handover.is_split() {
+            Box::pin(self.prepare_indexes(handover)).await?;
+        }
         self.step(handover, giver, Step::Offer(handover.span.clone())).await?;
         let mut behind = 0;
         while let Some(from) = wanted {
@@ -270,13 +273,15 @@ impl RetryContext<'_> {
         self.write(of, &Command::Handover { number: handover.number, step }).await
     }
 
-    /// The first key of a span that is preceded by `bytes` of rows, and by at least one row.
+    /// The first key of a span that is preceded by `bytes` of rows and their index entries, and by at least
+    /// one row.
     pub(crate) async fn key_after(
         self,
         group: GroupId,
         mut span: Span,
         mut bytes: u64,
     ) -> Result<Option<Key>, TableError> {
+        let indexes = self.router.indexes_of_group(group).await?.indexes;
         loop {
             let context = self.with_new_deadline();
             let query = Query::Scan { span: span.clone(), limit: MAX_PAGE_ROWS as u32 };
@@ -286,7 +291,8 @@ impl RetryContext<'_> {
                 if bytes == 0 {
                     return Ok(Some(key));
                 }
-                bytes = bytes.saturating_sub((key.stored().len() + value.len()) as u64);
+                let entries: usize = indexes.iter().map(|one| one.entry_bytes(&key, &value)).sum();
+                bytes = bytes.saturating_sub((key.stored().len() + value.len() + entries) as u64);
             }
             let Some(next) = page.next else { return Ok(None) };
             span.from = next;

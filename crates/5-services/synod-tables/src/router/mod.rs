@@ -14,6 +14,8 @@ mod drafts;
 mod expiry;
 mod feeds;
 mod give_up;
+mod index_scan;
+mod indexes;
 mod keyspace;
 mod lifecycle;
 mod line;
@@ -45,7 +47,7 @@ use std::time::Duration;
 use synod_base::{GroupId, MemoryBudget, NodeId, Revision, lock};
 use synod_client::{Embedded, NodeHandle};
 
-use crate::ask::{Ask, Reply};
+use crate::ask::{Ask, AskKind, Reply};
 use crate::catalog::check_name;
 use crate::client::Tables;
 use crate::deletion::DEFAULT_KEEP_DELETED;
@@ -133,13 +135,19 @@ impl Router {
 
     async fn manage(&self, ask: Ask) -> Result<Reply, TableError> {
         let begun = match ask {
-            Ask::Txn { .. }
-            | Ask::Commit(_)
-            | Ask::Scan { .. }
-            | Ask::ScanReverse { .. }
-            | Ask::ScanWithDeadlines { .. } => {
+            Ask::Txn { .. } | Ask::Commit(_) | Ask::Workflow { .. } => {
                 return Err(TableError::unexpected());
             }
+            Ask::Scan { table, span, limit } => {
+                return self.scan_span(&table, span, limit, ScanKind::Forward).await;
+            }
+            Ask::ScanReverse { table, span, limit } => {
+                return self.scan_span(&table, span, limit, ScanKind::Reverse).await;
+            }
+            Ask::ScanWithDeadlines { table, span, limit } => {
+                return self.scan_span(&table, span, limit, ScanKind::WithDeadlines).await;
+            }
+            Ask::Index { table, call } => return Box::pin(self.call_index(&table, call)).await,
             Ask::Snapshot { table, call } => {
                 return Box::pin(self.call_snapshot(&table, call)).await;
             }
@@ -212,16 +220,18 @@ impl Router {
 impl Tables for Router {
     async fn ask(&self, ask: Ask) -> Result<Reply, TableError> {
         // Topics and files are created, deleted, read and written only through their own services.
-        if let Ask::Txn { table, .. }
-        | Ask::Scan { table, .. }
-        | Ask::ScanReverse { table, .. }
-        | Ask::ScanWithDeadlines { table, .. }
-        | Ask::Snapshot { table, .. }
-        | Ask::Create { table, .. }
-        | Ask::CreateWith { table, .. }
-        | Ask::Remove { table } = &ask
-            && is_internal(table)
-        {
+        let table = match (&ask, ask.kind()) {
+            (_, AskKind::Scan(table)) => Some(table),
+            (
+                Ask::Txn { table, .. }
+                | Ask::Create { table, .. }
+                | Ask::CreateWith { table, .. }
+                | Ask::Remove { table },
+                _,
+            ) => Some(table.as_str()),
+            _ => None,
+        };
+        if let Some(table) = table.filter(|table| is_internal(table)) {
             check_name("table", table)?;
         }
         let only_reads = ask.only_reads();
@@ -230,21 +240,6 @@ impl Tables for Router {
                 self.retry_context(&table).transact(txn).await.map(Reply::Txn)
             }
             Ask::Commit(txn) => Box::pin(self.run_transaction(&txn)).await.map(Reply::Commit),
-            Ask::Scan { table, span, limit } => {
-                Box::pin(self.retry_context(&table).scan(span, limit, ScanKind::Forward))
-                    .await
-                    .map(Reply::Page)
-            }
-            Ask::ScanReverse { table, span, limit } => {
-                Box::pin(self.retry_context(&table).scan(span, limit, ScanKind::Reverse))
-                    .await
-                    .map(Reply::Page)
-            }
-            Ask::ScanWithDeadlines { table, span, limit } => {
-                Box::pin(self.retry_context(&table).scan(span, limit, ScanKind::WithDeadlines))
-                    .await
-                    .map(Reply::Page)
-            }
             other => Box::pin(self.manage(other)).await,
         };
         reply.map_err(|error| if only_reads { error.into_retryable() } else { error })

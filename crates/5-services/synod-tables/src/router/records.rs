@@ -22,6 +22,7 @@ use crate::consensus::TableProtocols;
 use crate::deletion::{DELETION_PREFIX, Deletion};
 use crate::error::{TableError, ensure};
 use crate::feed::{FEED_PREFIX, Feed};
+use crate::index::{INDEX_PREFIX, TableIndexes, record_name};
 use crate::kinds::TableKinds;
 use crate::overview::Overview;
 use crate::placement::Load;
@@ -42,6 +43,8 @@ pub(crate) struct Records {
     /// In bytes, by the catalog name of a `QuotaTarget`.
     pub quotas: BTreeMap<String, u64>,
     pub feeds: BTreeMap<String, Feed>,
+    /// By the table's ID, for the tables that have had any.
+    pub indexes: BTreeMap<String, TableIndexes>,
     pub teams: BTreeMap<String, Team>,
     /// By the current name of a table that is deleted, or is being undeleted.
     pub deletions: BTreeMap<String, Deletion>,
@@ -101,6 +104,8 @@ impl Records {
             set_entry(&mut self.quotas, name, record)?;
         } else if let Some(name) = key.strip_prefix(FEED_PREFIX) {
             set_entry(&mut self.feeds, name, record)?;
+        } else if let Some(id) = key.strip_prefix(INDEX_PREFIX) {
+            set_entry(&mut self.indexes, id, record)?;
         } else if let Some(name) = key.strip_prefix(TEAM_PREFIX) {
             set_entry(&mut self.teams, name, record)?;
         } else if let Some(name) = key.strip_prefix(DELETION_PREFIX) {
@@ -159,6 +164,7 @@ impl Records {
             assignments,
             deletions,
             feeds,
+            indexes,
             teams,
             reused,
             replaced,
@@ -171,6 +177,7 @@ impl Records {
             // It may only have been renamed.
             if catalog.tables.iter().all(|table| table.id() != gone.id()) {
                 protocols.set(gone, ConsensusProtocol::Raft);
+                indexes.remove(&record_name(gone));
             }
             deletions.remove(&gone.name);
             configs.remove(&gone.name);
@@ -182,6 +189,7 @@ impl Records {
         change = write_difference(change, CONFIG_PREFIX, &self.configs, configs);
         change = write_difference(change, QUOTA_PREFIX, &self.quotas, quotas);
         change = write_difference(change, FEED_PREFIX, &self.feeds, feeds);
+        change = write_difference(change, INDEX_PREFIX, &self.indexes, indexes);
         change = write_difference(change, TEAM_PREFIX, &self.teams, teams);
         change = write_difference(change, DELETION_PREFIX, &self.deletions, deletions);
         change = self.change_cursors(&Vec::from_iter(feeds.values()), change);

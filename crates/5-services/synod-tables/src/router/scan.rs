@@ -6,8 +6,9 @@ use futures_util::future::try_join_all;
 use synod_base::{FormatVersion, GroupId};
 use synod_request::rows::{Answer, Key, MAX_KEY_BYTES, MAX_PAGE_ROWS, Page, Query, Span};
 
-use super::RetryContext;
 use super::rows::DEADLINES;
+use super::{RetryContext, Router};
+use crate::ask::Reply;
 use crate::error::{TableError, ensure};
 use crate::scan::{Order, end_of_prefix};
 use crate::table::{Scheme, Table};
@@ -23,6 +24,26 @@ impl ScanKind {
     fn order(self) -> Order {
         if self == ScanKind::Reverse { Order::Descending } else { Order::Ascending }
     }
+
+    fn query(self, span: Span, limit: u32) -> Query {
+        match self {
+            ScanKind::Forward => Query::Scan { span, limit },
+            ScanKind::Reverse => Query::ScanReverse { span, limit },
+            ScanKind::WithDeadlines => Query::ScanWithDeadlines { span, limit },
+        }
+    }
+}
+
+impl Router {
+    pub(super) async fn scan_span(
+        &self,
+        table: &str,
+        span: Span,
+        limit: u32,
+        kind: ScanKind,
+    ) -> Result<Reply, TableError> {
+        Box::pin(self.retry_context(table).scan(span, limit, kind)).await.map(Reply::Page)
+    }
 }
 
 impl RetryContext<'_> {
@@ -33,9 +54,7 @@ impl RetryContext<'_> {
         kind: ScanKind,
     ) -> Result<Page, TableError> {
         let order = kind.order();
-        let max_rows = limit as usize;
-        let is_valid = (1..=MAX_PAGE_ROWS).contains(&max_rows);
-        ensure(is_valid, || format!("the page size must be 1 to {MAX_PAGE_ROWS} rows"))?;
+        let max_rows = check_limit(limit)?;
         check_span(&span)?;
         match kind {
             ScanKind::Forward => {}
@@ -53,7 +72,9 @@ impl RetryContext<'_> {
                 return Ok(Page { next: None, ..page });
             }
             let groups = first_groups(&table, &span, order)?;
-            match self.scan_all(&groups, span.clone(), max_rows - page.rows.len(), kind).await? {
+            let (left, query) =
+                (max_rows - page.rows.len(), |_, span, limit| kind.query(span, limit));
+            match self.merge_pages(&groups, span.clone(), left, order, &query).await? {
                 Answer::Page(more) => {
                     page.rows.extend(more.rows);
                     page.next = more.next;
@@ -70,23 +91,22 @@ impl RetryContext<'_> {
     }
 
     /// The first rows of these partitions together, up to the first key at which one of them has stopped.
-    async fn scan_all(
+    /// `query` makes the request to one of them, for a span and a limit.
+    pub(super) async fn merge_pages(
         self,
         groups: &[GroupId],
         mut span: Span,
         max_rows: usize,
-        kind: ScanKind,
+        order: Order,
+        query: &(dyn Fn(GroupId, Span, u32) -> Query + Sync),
     ) -> Result<Answer, TableError> {
-        let order = kind.order();
         let limit = max_rows.min(2 * max_rows / groups.len() + 8) as u32;
         let mut page = Page::default();
         for some in groups.chunks(MAX_CONCURRENT_SCANS) {
-            let query = &match kind {
-                ScanKind::Forward => Query::Scan { span: span.clone(), limit },
-                ScanKind::Reverse => Query::ScanReverse { span: span.clone(), limit },
-                ScanKind::WithDeadlines => Query::ScanWithDeadlines { span: span.clone(), limit },
+            let ask = |group| {
+                let query = query(group, span.clone(), limit);
+                async move { self.read_in_line(group, &query).await }
             };
-            let ask = |group| self.read_in_line(group, query);
             let asked: Vec<_> = some.iter().copied().map(ask).collect();
             for answer in try_join_all(asked).await? {
                 let Answer::Page(more) = answer else { return Ok(answer) };
@@ -142,6 +162,12 @@ fn has_one_tag(span: &Span) -> bool {
         .filter(|(tag, _)| !tag.is_empty())
         .and_then(|(_, rest)| end_of_prefix(from.strip_suffix(rest)?));
     span.to.as_ref().zip(end).is_some_and(|(to, end)| *to <= Key::text_bound(&end))
+}
+
+pub(super) fn check_limit(limit: u32) -> Result<usize, TableError> {
+    let is_valid = (1..=MAX_PAGE_ROWS).contains(&(limit as usize));
+    ensure(is_valid, || format!("the page size must be 1 to {MAX_PAGE_ROWS} rows"))?;
+    Ok(limit as usize)
 }
 
 pub(super) fn check_span(span: &Span) -> Result<(), TableError> {

@@ -19,7 +19,7 @@ use crate::cli::Outcome;
 use crate::cli::connect::{Cluster, block_on};
 use crate::cli::deleted::Kind;
 use crate::cli::failure::Failure;
-use crate::cli::table::{first_error, with_retries, write_rows_once};
+use crate::cli::table::{build_index, first_error, with_retries, write_rows_once};
 
 pub fn restore_table(
     backup: &str,
@@ -37,14 +37,26 @@ pub fn restore_table(
     }
     drop(bar);
     warn_if_stale(&rows.reader.manifest);
+    let mut indexes = rows.indexes().to_vec();
     block_on(async {
         let remote = cluster.connect()?;
         let destination = Destination::check(Kind::Table, names, &remote).await?;
+        if !destination.has_drafts() {
+            for index in indexes.drain(..) {
+                eprintln!(
+                    "synod: warning: index {} needs `synod upgrade finish`, and is left out",
+                    index.name
+                );
+            }
+        }
         let mut attempts_left = if destination.has_drafts() { MAX_ATTEMPTS } else { 1 };
         loop {
             let (path, key, source) = (path.clone(), key.clone(), names.source.to_owned());
             let draft = destination.begin(&remote).await?;
             remote.create_table_with(&draft.name, settings, protocol).await?;
+            for index in &indexes {
+                build_index(&remote, &draft.name, &index.name, &index.fields).await?;
+            }
             let (target, name) = (remote.clone(), draft.name.clone());
             let copied = blocking(move || {
                 let rows = TableRows::new(open(&path, key)?.0, &source);

@@ -35,11 +35,15 @@ fn with_aliases(parent: Command) -> Command {
         let name = command.get_name();
         let synonyms = VERBS.iter().filter(|(verb, _)| *verb == name).flat_map(|(_, all)| *all);
         let plural = COLLECTIONS.iter().find(|noun| **noun == name);
-        let singular = plural.and_then(|noun| noun.strip_suffix('s'));
+        let singular = plural.and_then(|noun| singular_of(noun));
         let mut aliases = Vec::from_iter(synonyms.copied().chain(singular));
         aliases.retain(|alias| command.get_all_aliases().all(|own| own != *alias));
         with_aliases(command.aliases(aliases))
     })
+}
+
+fn singular_of(noun: &str) -> Option<&str> {
+    noun.strip_suffix(if noun.ends_with("xes") { "es" } else { "s" })
 }
 
 /// The common verbs and their synonyms. `del` is none: in `tables` it deletes a row, not the table.
@@ -62,6 +66,7 @@ const COLLECTIONS: &[&str] = &[
     "files",
     "groups",
     "ids",
+    "indexes",
     "jobs",
     "join-tokens",
     "leases",
@@ -77,4 +82,5 @@ const COLLECTIONS: &[&str] = &[
     "teams",
     "topics",
     "users",
+    "workflows",
 ];

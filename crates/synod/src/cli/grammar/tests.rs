@@ -3,7 +3,7 @@
 use clap::Command;
 
 use super::help::GROUPS;
-use super::{COLLECTIONS, VERBS, command};
+use super::{COLLECTIONS, VERBS, command, singular_of};
 
 /// Commands with subcommands that are not collections, and so are not plural.
 const SUBSYSTEMS: &str =
@@ -20,11 +20,13 @@ const NOT_REPORTS: &[&str] = &[
     "sql unshard, sites init, sites link, members promote, backups prune, alerts silence",
     "mesh allow, mesh deny, mesh init, mesh rotate, mesh identity, undelete, upgrade finish",
     "move follow, move finish, move back, move abandon, promote, sql snapshots, tasks upgrade",
+    "workflows start, workflows signal",
     // They run a server or other programs.
     "up, server, etcd, minio, worker, work, lock, elect, streaming, hadoop, pipeline, sql demo",
     "services check, leases keep-alive, mesh proxy, backups follow",
     // Their output has a format of its own.
     "files get, tables export, ids next, xds bootstrap, explain, generate completions, generate man",
+    "workflows wait",
 ];
 
 /// These need neither `--if-not-exists` nor `--if-exists`: names are generated, or a repeat succeeds anyway.
@@ -62,7 +64,7 @@ fn has_flag(command: &Command, name: &str) -> bool {
 fn collections_are_plural_and_answer_to_the_singular() {
     check("add it to COLLECTIONS or SUBSYSTEMS", |path, command| {
         let name = command.get_name();
-        let has_singular = command.get_all_aliases().any(|alias| format!("{alias}s") == name);
+        let has_singular = command.get_all_aliases().any(|alias| Some(alias) == singular_of(name));
         !command.has_subcommands()
             || lists(SUBSYSTEMS, path)
             || COLLECTIONS.contains(&name) && has_singular

@@ -5,6 +5,7 @@ pub mod alter;
 mod create;
 mod export;
 pub mod import;
+mod indexes;
 mod read;
 mod show;
 mod txn;
@@ -21,6 +22,7 @@ use super::deleted::{Kind, PurgeFlags, Undelete};
 use super::{parse, stdin};
 
 pub use import::{first_error, resolve_key_flag, write_rows_once};
+pub use indexes::build_index;
 
 /// Manage tables, whose rows are partitioned across the nodes
 #[derive(Args, Debug)]
@@ -85,6 +87,7 @@ Examples:
     #[command(after_help = "Example:\n  synod tables del users 42")]
     Del(Row),
     Scan(read::Scan),
+    Indexes(indexes::Indexes),
     Txn(txn::Transact),
     /// Split a range at a key; the split remains until it is merged manually
     #[command(after_help = "Example:\n  synod tables split users 1000")]
@@ -129,6 +132,7 @@ impl Command {
             Command::Describe(command) => return command.run().await,
             Command::Get(command) => return command.run().await,
             Command::Scan(command) => return command.run().await,
+            Command::Indexes(command) => return command.run().await,
             Command::Txn(command) => return command.run().await,
             Command::Import(command) => return command.run().await,
             Command::Export(command) => return command.run().await,

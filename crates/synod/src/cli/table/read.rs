@@ -3,9 +3,11 @@
 use std::io::{self, Write};
 use std::time::Duration;
 
+use bytes::Bytes;
 use clap::Args;
-use serde_json::Map;
-use synod::tables::{self, Key, MAX_PAGE_ROWS, Tables};
+use serde_json::{Map, Value};
+use synod::client::Remote;
+use synod::tables::{self, IndexScan, Key, MAX_PAGE_ROWS, TableError, Tables};
 
 use super::{Named, Row, with_retries};
 use crate::cli::dates::Date;
@@ -24,18 +26,25 @@ pub struct Get {
     row: Row,
 }
 
-/// Read rows in key order
+/// Read rows in key order, or by an index
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:
   synod tables scan users --from 1000 --to 2000 --json
   synod tables scan sales --from 2026 --to 2027 --bounds text
-  synod tables scan orders --prefix 42/ --reverse --limit 10")]
+  synod tables scan orders --prefix 42/ --reverse --limit 10
+  synod tables scan devices --index by-owner --equal ann --from 2026")]
 pub struct Scan {
+    /// Read in the order of this index; --from and --to then apply to its first field without --equal
+    #[arg(long, value_name = "NAME", conflicts_with = "bounds")]
+    index: Option<String>,
+    /// Value of the index's next field; repeatable. What is not JSON counts as a string
+    #[arg(long, value_name = "VALUE", requires = "index", allow_negative_numbers = true)]
+    equal: Vec<String>,
     /// Start of the key range (inclusive)
-    #[arg(long, value_name = "KEY")]
+    #[arg(long, value_name = "KEY", allow_negative_numbers = true)]
     from: Option<String>,
     /// End of the key range (exclusive)
-    #[arg(long, value_name = "KEY")]
+    #[arg(long, value_name = "KEY", allow_negative_numbers = true)]
     to: Option<String>,
     /// Compare --from and --to as numeric IDs or as text; needed if digits could mean either
     #[arg(long, value_name = "TYPE", value_parser = ["id", "text"])]
@@ -92,37 +101,69 @@ impl Get {
 
 impl Scan {
     pub async fn run(self) -> Outcome {
-        let (remote, table) = (self.named.cluster.connect()?, &self.named.table);
+        let remote = self.named.cluster.connect()?;
         // A wrong address fails at once; requests are retried only after the cluster has responded.
         let mut has_answered = false;
-        let [bounds, from, to, prefix, mut cursor] =
-            [self.bounds, self.from, self.to, self.prefix, self.cursor]
-                .map(Option::unwrap_or_default);
-        let mut scan = tables::Scan::with_bounds(&bounds, &from, &to)?.prefix(&prefix);
-        if self.reverse {
-            scan = scan.reverse();
-        }
+        let mut cursor = self.cursor.clone().unwrap_or_default();
         let mut left = if self.limit == 0 { usize::MAX } else { self.limit };
         let mut out = io::BufWriter::new(io::stdout());
         while left > 0 {
-            scan = scan.limit(left.min(MAX_PAGE_ROWS) as u32);
-            if !cursor.is_empty() {
-                scan = scan.cursor(cursor.as_str());
-            }
-            let ask = || remote.scan_rows(table, &scan);
-            let page = if has_answered { with_retries(ask).await? } else { ask().await? };
+            let ask = || Box::pin(self.read_page(&remote, &cursor, left.min(MAX_PAGE_ROWS) as u32));
+            let (rows, next) = if has_answered { with_retries(ask).await? } else { ask().await? };
             has_answered = true;
-            for (key, value) in &page.rows {
+            for (key, value) in &rows {
                 self.form.print(&mut out, key, value)?;
             }
             out.flush()?;
-            left = left.saturating_sub(page.rows.len());
-            let Some(next) = page.next else { return Ok(()) };
-            cursor = next.to_string();
+            left = left.saturating_sub(rows.len());
+            let Some(next) = next else { return Ok(()) };
+            cursor = next;
         }
-        let flag = if self.reverse || !bounds.is_empty() { "--cursor" } else { "--from" };
+        let needs_cursor = self.reverse || self.bounds.is_some() || self.index.is_some();
+        let flag = if needs_cursor { "--cursor" } else { "--from" };
         eprintln!("synod: there may be more rows; continue with {flag} {cursor:?}");
         Ok(())
+    }
+
+    /// Returns the rows and the next cursor. An empty cursor is the start.
+    async fn read_page(
+        &self,
+        remote: &Remote,
+        cursor: &str,
+        limit: u32,
+    ) -> Result<(Vec<(Key, Bytes)>, Option<String>), TableError> {
+        let [bounds, from, to, prefix] = [&self.bounds, &self.from, &self.to, &self.prefix]
+            .map(|flag| flag.as_deref().unwrap_or_default());
+        if let Some(index) = &self.index {
+            let equal = self.equal.iter().map(|value| to_json(value)).collect();
+            let [from, to] = [&self.from, &self.to].map(|bound| bound.as_deref().map(to_json));
+            let mut scan = IndexScan::of_json(index, equal, from, to).prefix(prefix).limit(limit);
+            if self.reverse {
+                scan = scan.reverse();
+            }
+            if !cursor.is_empty() {
+                scan = scan.cursor(cursor);
+            }
+            let page = remote.scan_index(&self.named.table, &scan).await?;
+            return Ok((page.rows, page.next));
+        }
+        let mut scan = tables::Scan::with_bounds(bounds, from, to)?.prefix(prefix).limit(limit);
+        if self.reverse {
+            scan = scan.reverse();
+        }
+        if !cursor.is_empty() {
+            scan = scan.cursor(cursor);
+        }
+        let page = remote.scan_rows(&self.named.table, &scan).await?;
+        Ok((page.rows, page.next.as_ref().map(Key::to_string)))
+    }
+}
+
+/// Quotes a word that is not JSON, so that `ann` is a string and `42` a number.
+fn to_json(word: &str) -> String {
+    match serde_json::from_str::<Value>(word) {
+        Ok(_) => word.into(),
+        Err(_) => Value::from(word).to_string(),
     }
 }
 

@@ -81,6 +81,7 @@ impl From<TableError> for ApiError {
             TableError::Invalid(_) => return ApiError::invalid(error),
             TableError::TaskLost => return ApiError::lease_lost(error),
             TableError::NoSuchTable(_) => (StatusCode::NOT_FOUND, "no_such_table"),
+            TableError::NoSuchIndex(_) => (StatusCode::NOT_FOUND, "no_such_index"),
             TableError::Exists(_) => (StatusCode::CONFLICT, "table_exists"),
             TableError::CrossPartition(_) => (StatusCode::CONFLICT, "cross_partition"),
             TableError::AlreadyCommitted => (StatusCode::CONFLICT, "already_committed"),

@@ -1,22 +1,17 @@
 //! Describes the table requests that are administrative changes, for the audit log.
 
-use synod_tables::{Ask, DraftCall, final_name};
+use synod_tables::{Ask, AskKind, DraftCall, final_name};
 
 /// The action and its object. `None` for reads, and for requests on rows and tasks.
 pub(super) fn describe(ask: &Ask) -> Option<(&'static str, String)> {
+    if let AskKind::Change { table, action, detail } = ask.kind() {
+        let detail = detail.map(|detail| format!(" {detail:?}")).unwrap_or_default();
+        return Some((action, format!("{table}{detail}")));
+    }
     Some(match ask {
-        Ask::Create { table, .. } | Ask::CreateWith { table, .. } => {
-            ("create table", table.clone())
-        }
-        Ask::Remove { table } => ("delete table", table.clone()),
-        Ask::Undelete { table, .. } => ("undelete table", table.clone()),
         Ask::Draft { table, call: DraftCall::Publish { .. } } => {
             ("restore table", final_name(table).into())
         }
-        Ask::Purge { table, .. } => ("purge table", table.clone()),
-        Ask::Split { table, .. } => ("split table", table.clone()),
-        Ask::Merge { table, .. } => ("merge table", table.clone()),
-        Ask::Alter { table, change } => ("alter table", format!("{table} {change:?}")),
         Ask::GiveUp { table, partition, dry_run: false } => {
             ("give up partition", format!("{table} {partition}"))
         }

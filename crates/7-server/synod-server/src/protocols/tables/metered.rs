@@ -10,7 +10,7 @@ use prometheus_client::registry::Registry;
 use synod_base::request_stats::RequestCounters;
 use synod_client::audit::Change;
 use synod_request::rows::PAGE_BYTES;
-use synod_tables::{Ask, Reply, Router, TableError, Tables, TransactionResult, TxnResult};
+use synod_tables::{Ask, AskKind, Reply, Router, TableError, Tables, TransactionResult, TxnResult};
 use synod_tasks::TablesWithTasks;
 
 /// Tables' names are no labels: there may be thousands.
@@ -49,11 +49,8 @@ impl MeteredRouter {
     /// A scan waits for the memory of its page. The size of a read is unknown before, so it may be refused.
     async fn ask_within_budget(&self, ask: Ask) -> Result<Reply, TableError> {
         let (memory, only_reads) = (self.router.memory(), ask.only_reads());
-        let _reserved = match ask {
-            Ask::Scan { .. }
-            | Ask::ScanReverse { .. }
-            | Ask::ScanWithDeadlines { .. }
-            | Ask::Snapshot { .. } => Some(memory.reserve(PAGE_BYTES).await),
+        let _reserved = match ask.kind() {
+            AskKind::Scan(_) => Some(memory.reserve(PAGE_BYTES).await),
             _ => None,
         };
         let reply = self.with_tasks.ask(ask).await?;
@@ -74,10 +71,7 @@ impl Tables for MeteredRouter {
         let (seconds, failed) = match ask {
             Ask::Txn { .. } | Ask::Commit(_) if ask.only_reads() => read,
             Ask::Txn { .. } | Ask::Commit(_) => write,
-            Ask::Scan { .. }
-            | Ask::ScanReverse { .. }
-            | Ask::ScanWithDeadlines { .. }
-            | Ask::Snapshot { .. } => scan,
+            _ if matches!(ask.kind(), AskKind::Scan(_)) => scan,
             Ask::Queue { .. } if ask.only_reads() => read,
             Ask::Queue { .. } => write,
             _ => catalog,

@@ -11,7 +11,8 @@ use synod_node::{Identity, RequestError};
 use synod_state::auth::{Access, AuthQuestion, AuthRefusal, Permission};
 use synod_state::kv::KeyRange;
 use synod_tables::{
-    Ask, CATALOG_PREFIX, DraftCall, TOPIC_PREFIX, TableError, Transaction, final_name, is_draft,
+    Ask, AskKind, CATALOG_PREFIX, DraftCall, TOPIC_PREFIX, TableError, Transaction, final_name,
+    is_draft,
 };
 
 use super::TableApi;
@@ -42,19 +43,17 @@ pub(crate) async fn check(
             }
             on_rows(table, Access::Write)
         }
-        Ask::Txn { table, .. } | Ask::Scan { table, .. } | Ask::Describe { table } => {
-            on_rows(table, Access::Read)
-        }
-        Ask::Snapshot { table, .. }
-        | Ask::ScanReverse { table, .. }
-        | Ask::ScanWithDeadlines { table, .. } => on_rows(table, Access::Read),
+        Ask::Txn { table, .. } => on_rows(table, Access::Read),
         Ask::Overview | Ask::VisibleOverview | Ask::Quarantined | Ask::Consensus => {
             let range = KeyRange::prefix(CATALOG_PREFIX);
             AuthQuestion::IsPermitted(Permission { access: Access::Read, range })
         }
         Ask::Queue { queue, call } => call.needs(queue),
         Ask::Format => return Ok(()),
-        _ => AuthQuestion::IsRoot,
+        _ => match ask.kind() {
+            AskKind::Scan(table) | AskKind::Describe(table) => on_rows(table, Access::Read),
+            AskKind::Change { .. } | AskKind::Other => AuthQuestion::IsRoot,
+        },
     };
     user.authorize(question).await
 }

@@ -6,7 +6,7 @@ use synod_node::{Identity, RequestError};
 use synod_state::auth::{Access, AuthQuestion, ROOT};
 use synod_state::kv::KeyRange;
 use synod_tables::{
-    Ask, CATALOG_PREFIX, QUEUE_PREFIX, Reply, TableError, Tables, Transaction, is_draft,
+    Ask, AskKind, CATALOG_PREFIX, QUEUE_PREFIX, Reply, TableError, Tables, Transaction, is_draft,
 };
 
 use super::{TableApi, permissions};
@@ -70,16 +70,10 @@ impl TableApi {
     }
 
     fn is_for_owner(&self, who: &Identity, ask: &Ask) -> bool {
+        if let AskKind::Change { table, .. } | AskKind::Describe(table) = ask.kind() {
+            return self.owns(who, table);
+        }
         match ask {
-            Ask::Create { table, .. }
-            | Ask::CreateWith { table, .. }
-            | Ask::Alter { table, .. }
-            | Ask::Split { table, .. }
-            | Ask::Merge { table, .. }
-            | Ask::Remove { table }
-            | Ask::Describe { table }
-            | Ask::Undelete { table, .. }
-            | Ask::Purge { table, .. } => self.owns(who, table),
             Ask::Queue { queue, call } if call.needs(queue) == AuthQuestion::IsRoot => {
                 self.owns(who, &format!("{QUEUE_PREFIX}{queue}"))
             }

@@ -2,8 +2,11 @@
 
 mod catalog;
 mod encoding;
+mod indexes;
 mod rows;
+mod scan_parameters;
 mod txn;
+mod workflows;
 
 use std::sync::Arc;
 
@@ -24,6 +27,7 @@ pub(super) fn routes() -> Router<Arc<TableApi>> {
     let table =
         get(catalog::describe).put(catalog::create).patch(catalog::alter).delete(catalog::remove);
     let row = get(rows::get).put(rows::put).delete(rows::delete);
+    let index = get(indexes::describe).put(indexes::create).delete(indexes::remove);
     Router::new()
         .route("/synod/v1/tables", get(catalog::list))
         .route("/synod/v1/tables/{table}", table)
@@ -32,8 +36,22 @@ pub(super) fn routes() -> Router<Arc<TableApi>> {
         .route("/synod/v1/tables/{table}/locate/{*key}", get(catalog::locate))
         .route("/synod/v1/tables/{table}/rows", get(rows::scan))
         .route("/synod/v1/tables/{table}/rows/{*key}", row)
+        .route("/synod/v1/tables/{table}/indexes", get(indexes::list))
+        .route("/synod/v1/tables/{table}/indexes/{index}", index)
+        .route("/synod/v1/tables/{table}/indexes/{index}/rows", get(indexes::scan))
         .route("/synod/v1/tables/{table}/txn", post(txn::transact))
         .route("/synod/v1/txn", post(txn::transact))
+        .route("/synod/v1/workflows/{queue}", get(workflows::list).post(workflows::start))
+        .route("/synod/v1/workflows/{queue}/{id}", get(workflows::describe))
+        .route("/synod/v1/workflows/{queue}/{id}/result", post(workflows::result))
+        .route("/synod/v1/workflows/{queue}/{id}/signal", post(workflows::signal))
+        .route("/synod/v1/workflows/{queue}/{id}/cancel", post(workflows::cancel))
+        .route("/synod/v1/workflows/{queue}/{id}/retry", post(workflows::retry))
+        .route("/synod/v1/workflows/{queue}/{id}/resume", post(workflows::resume))
+        .route("/synod/v1/workflows/{queue}/{id}/step", post(workflows::step))
+        .route("/synod/v1/workflows/{queue}/{id}/wait", post(workflows::wait))
+        .route("/synod/v1/workflows/{queue}/{id}/child", post(workflows::child))
+        .route("/synod/v1/workflows/{queue}/{id}/end", post(workflows::end))
 }
 
 /// A request with its body; an empty one says nothing, as `{}` does.
@@ -49,16 +67,18 @@ struct Call {
     who: Option<Identity>,
     table: String,
     key: Key,
+    index: String,
     format: Format,
     trace: Option<Traceparent>,
 }
 
-/// Those of the path; not every route has both.
+/// Those of the path; not every route has all.
 #[derive(Deserialize, Default)]
 #[serde(default)]
 struct Names {
     table: String,
     key: String,
+    index: String,
 }
 
 impl<B: DeserializeOwned> FromRequest<Arc<TableApi>> for ParsedRequest<B> {
@@ -69,12 +89,12 @@ impl<B: DeserializeOwned> FromRequest<Arc<TableApi>> for ParsedRequest<B> {
         let who = api.logins.who(&parts.extensions, basic(&parts.headers)).await?;
         let who = permissions::caller(parts.extensions.get::<Sender>().map(|_| Sender(Ok(who))))?;
         let names = Path::<Names>::from_request_parts(&mut parts, &()).await;
-        let Path(Names { table, key }) = names.map_err(ApiError::invalid)?;
+        let Path(Names { table, key, index }) = names.map_err(ApiError::invalid)?;
         let (format, trace) = (Format::of(&parts.uri)?, Traceparent::of(&parts.headers));
         let body = read_body(body, MAX_BODY_BYTES, format).await?;
         let body = serde_json::from_slice(&body).map_err(ApiError::invalid)?;
         Ok(ParsedRequest(
-            Call { api: api.clone(), who, table, key: key.into(), format, trace },
+            Call { api: api.clone(), who, table, key: key.into(), index, format, trace },
             body,
         ))
     }

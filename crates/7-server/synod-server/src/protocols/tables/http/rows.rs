@@ -1,14 +1,12 @@
 //! The HTTP handlers for single rows and ordered scans.
 
-use std::collections::BTreeMap;
-
 use axum::http::{StatusCode, Uri};
-use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use serde_json::json;
 use synod_tables::{Ask, Key, Reply, Scan, Span, Tables, Transaction, Txn, TxnResult};
 
 use super::encoding;
+use super::scan_parameters::ScanParameters;
 use super::txn::keeps_ttl;
 use super::{Answer, ApiError, Call, ParsedRequest, to_response};
 use crate::protocols::http_api::{JsonValue, Seconds, parameter};
@@ -73,29 +71,15 @@ pub(super) async fn scan(uri: Uri, ParsedRequest(call, _): ParsedRequest) -> Ans
 }
 
 fn parse_scan(query: &str) -> Result<Scan, ApiError> {
-    let (query, mut given) = (query.replace('+', " "), BTreeMap::new());
-    for pair in query.split('&').filter(|pair| !matches!(*pair, "" | "=")) {
-        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-        if !SCAN_PARAMETERS.contains(&name) {
-            let known = SCAN_PARAMETERS.join(", ");
-            return Err(ApiError::invalid(format!("a scan accepts only the parameters {known}")));
-        }
-        let value = percent_decode_str(value).decode_utf8().map_err(ApiError::invalid)?;
-        given.insert(name, value.into_owned());
+    let given = ScanParameters::parse(query, &SCAN_PARAMETERS)?;
+    let mut scan = Scan::with_bounds(given.text("bounds"), given.text("from"), given.text("to"))?;
+    if given.is_reverse()? {
+        scan = scan.reverse();
     }
-    let text = |name: &str| given.get(name).map_or("", String::as_str);
-    let limit = given.get("limit").map_or(Ok(DEFAULT_ROWS), |rows| rows.parse());
-    let limit = limit.map_err(|_| ApiError::invalid("`limit` must be a number of rows"))?;
-    let mut scan = Scan::with_bounds(text("bounds"), text("from"), text("to"))?;
-    match given.get("reverse").map(String::as_str) {
-        None | Some("false") => {}
-        Some("true") => scan = scan.reverse(),
-        Some(_) => return Err(ApiError::invalid("`reverse` must be `true` or `false`")),
+    if let Some(cursor) = given.get("cursor") {
+        scan = scan.cursor(cursor);
     }
-    if !text("cursor").is_empty() {
-        scan = scan.cursor(text("cursor"));
-    }
-    Ok(scan.prefix(text("prefix")).limit(limit))
+    Ok(scan.prefix(given.text("prefix")).limit(given.limit()?))
 }
 
 async fn run(call: &Call, txn: Txn) -> Result<TxnResult, ApiError> {
@@ -107,5 +91,3 @@ async fn run(call: &Call, txn: Txn) -> Result<TxnResult, ApiError> {
 
 const SCAN_PARAMETERS: [&str; 8] =
     ["prefix", "from", "to", "bounds", "reverse", "cursor", "limit", "format"];
-/// Of a page, unless the request says.
-const DEFAULT_ROWS: u32 = 100;
