@@ -28,7 +28,7 @@ use crate::{
     cargo xtask bench etcd --only synod --json FILE  Synod alone, figures to a file\n  \
     cargo xtask bench pressure --keys 1000000 --value-bytes 64 --seconds 10\n  \
     cargo xtask bench services                       10,000 instances, and who waits for them\n  \
-    cargo xtask bench partitions                     tables: moves, rest, puts and splits\n  \
+    cargo xtask bench partitions                     tables: moves, puts, splits and indexes\n  \
     cargo xtask bench large-cluster                  100 nodes: idle, then without a zone\n  \
     cargo xtask bench slow-node                      clients beside a node with a slow disk\n  \
     cargo xtask bench redis                          beside a Redis that syncs every write\n  \

@@ -8,6 +8,7 @@ from typing import Any
 
 import document
 import tasks
+import workflows
 from api import Api
 from tasks import TRACE, grant
 
@@ -187,6 +188,12 @@ def test_files_and_administration_answer_as_documented(api: Api) -> None:
     api("POST /tables/r/split", {"at": 5})
     api("POST /tables/r/merge", {"at": 5})
     api("PATCH /tables/r", {"replicas": 1})
+    api("PUT /tables/r/indexes/i", {"fields": ["owner"]})
+    api("PUT /tables/r/rows/1", {"value": {"owner": 7}})
+    assert [row["key"] for row in api("GET /tables/r/indexes/i/rows?equal=7")["rows"]] == ["1"]
+    assert api("GET /tables/r/indexes")["indexes"][0]["fields"] == api("GET /tables/r/indexes/i")["fields"]
+    api("DELETE /tables/r/indexes/i")
+    api.refused("404 no_such_index", "GET /tables/r/indexes/i")
     api("POST /feeds", {"create": {"name": "f", "table": "r", "topic": "f"}})
     api("POST /quotas", {"kind": "table", "name": "r", "quota_bytes": 10**9})
     api("POST /sites", {"init": {"name": "here", "prefixes": ["a:"], "partitions": 1}})
@@ -255,7 +262,7 @@ def test_routes_obey_roles(api: Api) -> None:
 
 def main() -> None:
     api = Api(sys.argv[1])
-    for name, test in (vars(document) | vars(tasks) | globals()).items():
+    for name, test in (vars(document) | vars(tasks) | vars(workflows) | globals()).items():
         if name.startswith("test_"):
             print(name, flush=True)
             test(api)

@@ -5,6 +5,7 @@ mod expiry;
 mod failover;
 mod functions;
 mod http;
+mod indexes;
 mod restarts;
 mod retrying;
 mod rights;

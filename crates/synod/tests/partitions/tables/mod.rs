@@ -7,6 +7,7 @@ mod commands;
 mod feeds;
 mod healing;
 mod incremental_backups;
+mod indexes;
 mod key_restores;
 mod lost_nodes;
 mod members;

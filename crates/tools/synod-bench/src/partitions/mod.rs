@@ -6,6 +6,7 @@ pub mod backup;
 pub mod continuous_backup;
 mod idle;
 pub mod incremental_backup;
+mod indexes;
 mod load;
 mod moving;
 mod puts;
@@ -30,10 +31,12 @@ use super::work_dir::WorkDir;
 #[derive(clap::Args)]
 pub struct PartitionOptions {
     /// Which parts of `partitions`.
-    #[arg(long, value_delimiter = ',', default_value = "moves,rest,puts,splits,teams")]
+    #[arg(long, value_delimiter = ',', default_value = "moves,rest,puts,splits,teams,indexes")]
     parts: Vec<Part>,
     #[command(flatten)]
     puts: puts::PutOptions,
+    #[command(flatten)]
+    indexes: indexes::IndexOptions,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -48,6 +51,8 @@ enum Part {
     Splits,
     /// 200 teams with nothing to do.
     Teams,
+    /// Puts with an index, and lookups in a small and a large table.
+    Indexes,
 }
 
 /// Measures, prints each part as it ends, and returns the figures.
@@ -62,6 +67,7 @@ pub fn run(options: &PartitionOptions, synod: &Path, work: &WorkDir) -> Result<V
             Part::Puts => runtime.block_on(puts::measure(bench, &options.puts)),
             Part::Splits => runtime.block_on(splits::measure(bench)),
             Part::Teams => runtime.block_on(teams::measure(bench)),
+            Part::Indexes => runtime.block_on(indexes::measure(bench, &options.indexes)),
         };
         figures.insert(name.clone(), measured.context(name)?);
     }

@@ -26,6 +26,7 @@ const TRIALS: &[(&str, &str)] = &[
     ("members remove", "lost_members::remove"),
     ("members move", "addresses::change"),
     ("teams delete", "teams::delete_and_create"),
+    ("tables indexes create, tables indexes delete", "changes::indexes::commands"),
     ("give-up", "lost_members::give_up"),
     (
         "tables delete, tables undelete, topics delete, topics undelete",
@@ -59,18 +60,20 @@ const EXEMPTIONS: &[(&str, &str)] = &[
          tables scan, tables export, topics list, topics describe, topics consume, topics groups, \
          feeds list, feeds describe, files get, files list, sql status, sql explain, sites list, \
          move check, move verify, counters get, counters watch, counters wait, ids decode, \
+         workflows list, workflows describe, workflows wait, \
          tasks status, tasks list, tasks describe, services list, services watch, gateway check, \
          gateway routes, gateway history, gateway certificates, gateway status, mesh rules list, \
          mesh status, xds bootstrap, xds status, jobs list, jobs describe, jobs wait, jobs logs, \
          users list, users describe, roles list, roles describe, auth status, access-keys list, \
          join-tokens list, status, health, doctor, alerts list, alerts rules list, members list, \
          can-stop, upgrade status, consensus status, quotas list, locate, backups list, \
-         backups verify, backups lag, snapshots describe, teams list",
+         backups verify, backups lag, snapshots describe, tables indexes list, teams list",
     ),
     (
         "it only adds",
         "leases create, tables create, topics create, topics produce, feeds create, sql add-shard, \
          sites init, ids next, tasks submit, mesh grant, mesh identity, mesh init, jobs retry, \
+         workflows start, workflows signal, \
          users create, roles create, roles grant, access-keys create, \
          access-keys import, certificates create, join-tokens create, members add, teams create",
     ),
@@ -82,6 +85,7 @@ const EXEMPTIONS: &[(&str, &str)] = &[
          services report, gateway apply --force, gateway rollback, mesh rules delete, \
          mesh rotate --revoke, jobs cancel, users delete, roles revoke, roles delete, \
          access-keys delete, join-tokens delete, alerts rules delete, alerts webhook delete, \
+         workflows cancel --force, workflows retry, \
          members promote, upgrade finish, quotas delete",
     ),
     (

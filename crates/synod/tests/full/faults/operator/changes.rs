@@ -5,6 +5,7 @@
 
 mod contents;
 mod files;
+mod indexes;
 mod partitions;
 mod shards;
 

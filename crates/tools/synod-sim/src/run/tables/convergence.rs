@@ -13,7 +13,7 @@ use super::corruption::unrepaired;
 use super::damage::allow_once_replicated;
 use super::redis::Endpoint;
 use super::work::{TABLES, audit, scan};
-use super::{deletions, feeds, files, queue, topics};
+use super::{deletions, feeds, files, indexes, queue, topics};
 
 /// Whose data the last check reads.
 pub(super) enum Workload {
@@ -24,6 +24,7 @@ pub(super) enum Workload {
     Topics,
     Tasks(Box<queue::Queue>),
     Shop(super::shop::Shop),
+    Workflows(Box<super::workflows::Clients>),
     Files(synod_files::Files),
 }
 
@@ -56,6 +57,11 @@ async fn look(
     {
         return Ok(vec![problem]);
     }
+    if let Workload::Workflows(clients) = workload
+        && let Some(problem) = clients.inspect().await
+    {
+        return Ok(vec![problem]);
+    }
     let overview = router.overview().await?;
     let mut problems = convergence_problems(&overview);
     problems.extend(zone_problem(&overview));
@@ -78,7 +84,7 @@ async fn look(
         Workload::Rows(Some(relay)) => problems = feeds::inspect(relay, router, checker).await?,
         Workload::Redis(endpoint) => return Ok(Vec::from_iter(endpoint.inspect().await)),
         Workload::RedisMove(endpoint) => return Ok(Vec::from_iter(endpoint.inspect_move().await)),
-        Workload::Tasks(_) => return Ok(problems),
+        Workload::Tasks(_) | Workload::Workflows(_) => return Ok(problems),
         Workload::Topics => {
             problems.extend(topics::inspect(checker).await);
             problems.extend(topics::inspect_replicas(checker, &overview).await);
@@ -94,6 +100,7 @@ async fn look(
     let standings = overview.group_statuses();
     for name in TABLES {
         audit(router, checker, name).await?;
+        problems.extend(Box::pin(indexes::inspect(router, name)).await?);
         let found = scan(router, checker, name, 1000).await?;
         let partitions = overview.catalog.table(name)?.partitions.iter();
         let stored: u64 = partitions.map(|one| standings[&one.group].summary().rows).sum();

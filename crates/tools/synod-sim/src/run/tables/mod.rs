@@ -14,6 +14,7 @@ mod deletions;
 mod expiry;
 mod feeds;
 mod files;
+mod indexes;
 mod peer_reads;
 mod phantoms;
 mod queue;
@@ -22,6 +23,7 @@ mod redis;
 mod shop;
 mod topics;
 mod work;
+mod workflows;
 mod wrong_clocks;
 
 use std::collections::BTreeMap;
@@ -167,6 +169,9 @@ impl Run {
                     Workload::Shop(shop)
                 } else if self.kind == Kind::Files {
                     Workload::Files(files::start(&mut tasks, host, &router, checker, rng, nodes))
+                } else if self.kind == Kind::Workflows {
+                    let host = (&node, &router);
+                    Workload::Workflows(workflows::start(&mut tasks, host, checker, rng, nodes))
                 } else if self.kind == Kind::Tasks {
                     Workload::Tasks(queue::start(&mut tasks, &node, checker, rng, nodes))
                 } else {
@@ -174,6 +179,17 @@ impl Run {
                     tasks.spawn(work::write_own_rows(router.clone(), checker.clone(), rng.fork()));
                     tasks.spawn(expiry::write(router.clone(), checker.clone(), rng.fork()));
                     tasks.spawn(phantoms::book(router.clone(), checker.clone(), rng.fork()));
+                    tasks.spawn(indexes::write_and_scan(
+                        router.clone(),
+                        checker.clone(),
+                        rng.fork(),
+                    ));
+                    tasks.spawn(indexes::operate(
+                        router.clone(),
+                        checker.clone(),
+                        rng.fork(),
+                        nodes,
+                    ));
                     tasks.spawn(work::operate(router.clone(), checker.clone(), rng.fork(), nodes));
                     if !has_feeds {
                         let (router, checker) = (router.clone(), checker.clone());
@@ -215,8 +231,13 @@ impl Run {
             self.topics_tick();
         } else if matches!(self.kind, Kind::Files | Kind::Shop) || has_feeds {
             self.maybe_sync_files();
-        } else if self.kind != Kind::Tasks {
+        } else if !matches!(self.kind, Kind::Tasks | Kind::Workflows) {
             self.maybe_corrupt_a_replica();
+        }
+        if self.kind == Kind::Tables && (now / TICK).is_multiple_of(INDEX_CHECK_TICKS) {
+            for host in self.world.hosts.values().filter(|host| host.is_up()) {
+                indexes::check_replicas(&host.engine, &self.tables.checker);
+            }
         }
         self.maybe_set_a_clock();
         self.alarm_at(now + TICK, Alarm::Tables);
@@ -275,6 +296,7 @@ impl Run {
             Kind::Files => files::COUNTED,
             Kind::Tasks => queue::COUNTED,
             Kind::Shop => shop::COUNTED,
+            Kind::Workflows => workflows::COUNTED,
             _ => work::COUNTED,
         };
         let names = counted.split(' ').chain(recovery::COUNTED.split(' '));
@@ -322,6 +344,8 @@ const HEALING: Healing = Healing {
 /// The mean time until a replica is corrupted.
 const CORRUPTION_TICKS: u32 = 5_000;
 const TICK: u64 = 5 * MILLIS;
+/// A wrong entry stays until its row changes, which takes longer than this on average.
+const INDEX_CHECK_TICKS: u64 = 20;
 const WORK_AFTER_HEALING: u64 = 4_000 * MILLIS;
 /// The time limit for convergence. The run ends as soon as the cluster has converged.
 pub(super) const SETTLING: u64 = 90_000 * MILLIS;

@@ -19,7 +19,8 @@ pub(super) const TABLES: [&str; 2] = ["ranges", "hashed"];
 /// Coverage counters: each event must occur in some seed.
 pub(super) const COUNTED: &str = "transfers audits scans scribbles splits merges moves alterations \
     backups table_snapshots replacements scanned_rows feed_changes undeletions purges \
-    reused_names deleted_splits published_drafts expired_rows checked_scans";
+    reused_names deleted_splits published_drafts expired_rows checked_scans index_builds \
+    index_deletions index_scans checked_indexes";
 
 pub(super) const ACCOUNTS: u64 = 8;
 /// Account IDs are multiples of this. The rows of `write_own_rows` lie between them.
