@@ -179,6 +179,12 @@ groups:
         annotations:
           summary: "A task in queue {{ $labels.queue }} has been due for over 15 minutes"
           description: Run synod tasks status, which shows whether the queue has workers.
+      - alert: SynodWorkflowsFailed
+        expr: max by (job, queue) (synod_workflows_failed) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Queue {{ $labels.queue }} has failed runs"
+          description: See their errors with synod workflows list --state failed, and retry or cancel them.
       - alert: SynodBackgroundTaskFailing
         expr: synod_background_failing > 0 unless on (job, instance) etcd_server_has_leader == 0
         for: 5m

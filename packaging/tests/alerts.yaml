@@ -65,6 +65,8 @@ tests:
       - {series: 'synod_tasks_dead{job="synod-broken",queue="q"}', values: '1x70'}
       - {series: 'synod_tasks_age_seconds{job="synod-healthy",queue="q"}', values: '5x70'}
       - {series: 'synod_tasks_age_seconds{job="synod-broken",queue="q"}', values: '1000x70'}
+      - {series: 'synod_workflows_failed{job="synod-healthy",queue="q"}', values: '0x70'}
+      - {series: 'synod_workflows_failed{job="synod-broken",queue="q"}', values: '1x70'}
       - {series: 'synod_certificate_status{job="synod-healthy",status="valid"}', values: '1x70'}
       - {series: 'synod_certificate_status{job="synod-broken",status="expiring"}', values: '1x70'}
       - {series: 'synod_port_unauthenticated{job="synod-healthy"}', values: '0x70'}
@@ -73,5 +75,5 @@ tests:
       - expr: count by (job, alertstate) (ALERTS)
         eval_time: 65m
         exp_samples:
-          - {labels: '{job="synod-broken",alertstate="firing"}', value: 26}
+          - {labels: '{job="synod-broken",alertstate="firing"}', value: 27}
           - {labels: '{job="synod-gone",alertstate="firing"}', value: 1}

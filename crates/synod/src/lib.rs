@@ -27,5 +27,6 @@ pub mod server;
 pub mod tables;
 pub mod tasks;
 pub mod topics;
+pub mod workflows;
 
 pub use synod_base::{ConsensusProtocol, LeaseId, NodeId, Revision, Term};

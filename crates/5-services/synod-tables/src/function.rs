@@ -44,6 +44,28 @@ struct Buffer {
 type Values = BTreeMap<(String, Key), Option<Bytes>>;
 
 impl TxnScope {
+    /// A scope whose caller commits what [`take_transaction`](Self::take_transaction) returns.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn new(tables: impl crate::Tables) -> Self {
+        TxnScope { tables: Arc::new(tables), buffer: Arc::default() }
+    }
+
+    /// A condition for each read, followed by the effects if `commits` is set. It empties the scope.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn take_transaction(&self, commits: bool) -> Transaction {
+        let Buffer { read, scans: mut conditions, effects, .. } =
+            std::mem::take(&mut *lock(&self.buffer));
+        let mut txn = if commits { effects } else { Transaction::default() };
+        for ((table, key), value) in read {
+            conditions = conditions.when(&table, key, value.map_or(Expect::Absent, Expect::Value));
+        }
+        // The result names the first step that fails, and a stale read may have caused a wrong addition.
+        txn.steps.splice(0..0, conditions.steps);
+        txn
+    }
+
     /// Reads a row. It sees this run's own writes, and otherwise the same value each time.
     pub async fn get(&self, table: &str, key: impl Into<Key>) -> Result<Option<Bytes>, TableError> {
         let row: (String, Key) = (table.into(), key.into());
@@ -148,18 +170,16 @@ impl TxnScope {
     /// Returns false after a conflict. The reads of a failed run are checked too, because it may have failed
     /// on values that never existed together.
     async fn end(&self, commits: bool, id: &str, once: Option<&str>) -> Result<bool, TableError> {
-        let Buffer { read, scans: mut conditions, effects, .. } =
-            std::mem::take(&mut *lock(&self.buffer));
-        let mut txn = if commits { effects } else { Transaction::default() };
+        let is_one_read = {
+            let Buffer { read, scans, effects, .. } = &*lock(&self.buffer);
+            let has_effects = commits && *effects != Transaction::default();
+            read.len() <= 1 && scans.steps.is_empty() && !has_effects
+        };
+        let mut txn = self.take_transaction(commits);
         txn.once = once.map(String::from);
-        if read.len() <= 1 && conditions.steps.is_empty() && txn == Transaction::default() {
+        if is_one_read && once.is_none() {
             return Ok(true);
         }
-        for ((table, key), value) in read {
-            conditions = conditions.when(&table, key, value.map_or(Expect::Absent, Expect::Value));
-        }
-        // The result names the first step that fails, and a stale read may have caused a wrong addition.
-        txn.steps.splice(0..0, conditions.steps);
         let (txn, started_at) = (txn.retry_id(id), Instant::now());
         let (mut backoff, mut unknown) = (BACKOFF, None);
         loop {

@@ -9,7 +9,8 @@
 //! three use `claim.rs`, `completion.rs` and `maintenance.rs`. `bundle.rs` packs waiting tasks into few keys,
 //! and `damaged.rs` quarantines invalid records. On a Synod cluster, `partitions/` keeps the tasks outside
 //! the key-value store. `names.rs` reserves explicit IDs in the keys, `lookup.rs` finds a task by its ID, and
-//! `removal.rs` cancels or finishes it. `restore.rs` writes the tasks of a backup.
+//! `removal.rs` cancels or finishes it. `restore.rs` writes the tasks of a backup. `workflows/` builds
+//! durable functions on a queue and a table.
 
 mod batch;
 mod bundle;
@@ -41,6 +42,7 @@ mod step;
 mod task;
 mod txn;
 mod worker;
+pub mod workflows;
 
 pub use batch::{Attempt, MAX_BATCH_TASKS};
 pub use cron::{CronEntry, Schedule, ScheduleOptions};

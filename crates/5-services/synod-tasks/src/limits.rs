@@ -40,6 +40,12 @@ impl<K: Kv> Queue<K> {
         self.update_limits(|_| limits).await.map(drop)
     }
 
+    /// The stored limits.
+    #[doc(hidden)]
+    pub async fn limits(&self) -> Result<Limits, TaskError> {
+        Ok(Limits::of(&self.read_layout().await?))
+    }
+
     /// Changes the stored limits atomically, and returns what they were before.
     #[doc(hidden)]
     pub async fn update_limits(

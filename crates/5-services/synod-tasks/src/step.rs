@@ -92,12 +92,12 @@ async fn commit(
     Ok(result)
 }
 
-fn open(router: &Router, name: &str) -> Result<Queue<Embedded>, TableError> {
+pub(crate) fn open(router: &Router, name: &str) -> Result<Queue<Embedded>, TableError> {
     Ok(Queue::new(router.store(), name).map_err(to_table_error)?.with_router(router))
 }
 
 /// All calls to the queue may be repeated.
-fn to_table_error(error: TaskError) -> TableError {
+pub(crate) fn to_table_error(error: TaskError) -> TableError {
     match error {
         TaskError::Client(error) => TableError::from(error).into_retryable(),
         other => TableError::Invalid(other.to_string()),

@@ -9,6 +9,7 @@ use synod_registry::RegistryError;
 use synod_state::auth::AuthRefusal;
 use synod_tables::TableError;
 use synod_tasks::TaskError;
+use synod_tasks::workflows::WorkflowError;
 
 use super::layout::Page;
 
@@ -149,6 +150,21 @@ impl From<TaskError> for PageError {
             TaskError::Client(error) => error.into(),
             TaskError::BadName { .. } => PageError::invalid(error.to_string()),
             error => PageError::conflict(format!("Task queue error: {error}.")),
+        }
+    }
+}
+
+impl From<WorkflowError> for PageError {
+    fn from(error: WorkflowError) -> Self {
+        match error {
+            WorkflowError::NotFound => PageError::absent("Run not found."),
+            WorkflowError::Request(TableError::Forbidden(_)) => PageError::denied(),
+            WorkflowError::Request(TableError::Invalid(why)) => PageError::invalid(why),
+            WorkflowError::Request(error @ TableError::Unknown(_)) => {
+                PageError::new(StatusCode::GATEWAY_TIMEOUT, format!("Node error: {error}."))
+            }
+            WorkflowError::Request(error) => error.into(),
+            error => PageError::conflict(format!("Nothing was changed: {error}.")),
         }
     }
 }

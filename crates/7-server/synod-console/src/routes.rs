@@ -2,8 +2,8 @@
 
 use super::Section;
 use super::pages::{
-    alerts, charts, instance, jobs, key, keys, locks, nodes, overview, placement, rows, services,
-    tables, tasks, users,
+    alerts, charts, instance, jobs, key, keys, locks, nodes, overview, placement, rows, run,
+    services, tables, tasks, users, workflows,
 };
 
 pub(super) fn sections() -> Vec<Section> {
@@ -56,6 +56,16 @@ pub(super) fn sections() -> Vec<Section> {
             .action(tasks::retry, "Task requeued.")
             .page(tasks::CANCEL, tasks::confirm_cancel)
             .action(tasks::cancel, "Task canceled."),
+        Section::new("Workflows", workflows::PATH, workflows::list)
+            .position(145)
+            .page(workflows::RUNS, workflows::runs)
+            .page(run::VIEW, run::show)
+            .page(workflows::SIGNAL, run::show)
+            .action(workflows::signal, "Signal sent.")
+            .page(workflows::RETRY, run::show)
+            .action(workflows::retry, "The run continues.")
+            .page(workflows::CANCEL, workflows::confirm_cancel)
+            .action(workflows::cancel, "Cancellation requested."),
         Section::new("Jobs", jobs::PATH, jobs::list)
             .position(150)
             .page(jobs::CANCEL, jobs::confirm_cancel)

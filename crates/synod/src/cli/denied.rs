@@ -52,6 +52,8 @@ fn needed_right(matches: &ArgMatches) -> Option<String> {
         }
         ("tasks", "list" | "describe" | "status") => on("read", "queue"),
         ("tasks", "submit" | "cancel" | "retry") | ("work", _) => on("readwrite", "queue"),
+        ("workflows", "list" | "describe" | "wait") => on("read", "queue"),
+        ("workflows", _) => on("readwrite", "queue"),
         ("counters", "get") => Some(format!("read on key {}", text("name")?)),
         ("lock", _) => Some(format!("readwrite on the key prefix {}/", text("name")?)),
         ("jobs", "list") => {

@@ -89,6 +89,7 @@ mod upgrade;
 mod watch;
 mod work;
 mod worker;
+mod workflows;
 mod xds;
 
 use std::ffi::OsString;
@@ -155,6 +156,7 @@ enum Command {
     Id(id::Id),
     Tasks(tasks::Tasks),
     Work(work::Work),
+    Workflows(workflows::WorkflowsCommand),
     Services(services::Services),
     Gateway(Box<gateway::GatewayCommand>),
     Mesh(Box<mesh::Mesh>),
@@ -261,6 +263,7 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
         Command::Counter(command) => command.run(),
         Command::Id(command) => command.run(),
         Command::Tasks(command) => command.run(),
+        Command::Workflows(command) => command.run(),
         Command::Work(command) => command.run(),
         Command::Services(command) => command.run(),
         Command::Gateway(command) => command.run(),

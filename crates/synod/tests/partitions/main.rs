@@ -59,3 +59,4 @@ mod threads;
 mod topic_jobs;
 mod topic_tools;
 mod topics;
+mod workflows;

@@ -22,6 +22,7 @@ fn the_reference_of_metrics_is_current() {
     for line in [
         "put k v",
         "tasks submit q x",
+        "workflows start w r x",
         "topics produce t < x",
         "topics reset-offsets g --topic t --to end",
     ] {
@@ -84,8 +85,9 @@ fn label_names(series: &str) -> String {
 /// Those whose metrics exist only with their port. The test sends a request to the first.
 const PROTOCOLS: &[&str] = &["gateway", "redis", "kafka", "mysql"];
 /// Their first series comes some time after the requests.
-const LATE: [&str; 4] = [
+const LATE: [&str; 5] = [
     "synod_tasks_ready",
+    "synod_workflows_failed",
     "synod_topic_group_lag",
     "synod_topic_size_bytes",
     "etcd_network_peer_round_trip_time_seconds",

@@ -97,7 +97,7 @@ impl<K: Kv> Queue<K> {
         Ok(layout)
     }
 
-    pub(super) async fn read_layout(&self) -> Result<QueueLayout, ClientError> {
+    pub(crate) async fn read_layout(&self) -> Result<QueueLayout, ClientError> {
         let queue = self.partitions.queue();
         Ok(QueueLayout::decode(queue, &read_each(&self.kv, &QueueLayout::keys(queue)).await?))
     }

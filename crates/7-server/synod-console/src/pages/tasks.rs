@@ -1,18 +1,18 @@
-//! Task queues: their tasks by state; retrying and cancelling.
+//! Task queues: their tasks by state or by ID, their schedules and limits; retrying and cancelling.
 
 use bytes::Bytes;
 use synod_base::readable::{count, counted};
 use synod_net::html;
 use synod_net::html::Html;
 use synod_state::kv::KeyRange;
-use synod_tasks::{Queue, TaskCounts, TaskDetails, TaskError, TaskStatus};
+use synod_tasks::{Limits, Queue, Schedule, TaskCounts, TaskDetails, TaskError, TaskStatus};
 
 use crate::key_text::escape;
 use crate::store::{Child, Store};
 use crate::summary::{Finding, Summary};
 use crate::widgets::{
-    ROWS, Severity, actions, aside, button, card, code, confirmation, cut, link, next_page, offer,
-    table, text, when,
+    ROWS, Severity, actions, aside, button, card, code, confirmation, cut, facts, hidden, input,
+    link, next_page, offer, search, table, text, when,
 };
 use crate::{Link, Page, PageError, PageRequest};
 
@@ -116,13 +116,71 @@ pub(crate) async fn show(request: &PageRequest) -> Result<Page, PageError> {
     if next.is_none() && total > tasks.len() as u64 {
         list += aside(format!("Only the first {} are listed.", count(tasks.len() as u64)));
     }
+    let wanted = request.fields.text("find").trim();
+    let form = html!("{}{}", hidden("queue", name), input("Task ID", "find", wanted));
     let body = html!(
-        "<p class='quiet'>{}</p><nav class='tabs' aria-label='State'>{}</nav>{}",
+        "<p class='quiet'>{}</p>{}{}<nav class='tabs' aria-label='State'>{}</nav>{}{}{}",
         counted(counts.workers as usize, "worker"),
+        search(Link::to(VIEW), form),
+        Box::pin(found(&queue, name, wanted, may_change)).await?,
         Html::from_iter(tabs),
         card("", list),
+        schedules(&queue.schedules().await?),
+        limits(queue.limits().await?),
     );
     Ok(Page::new(format!("Queue {name}"), body))
+}
+
+/// The result of a search by ID.
+async fn found(
+    queue: &Queue<Store>,
+    name: &str,
+    id: &str,
+    may_change: bool,
+) -> Result<Html, PageError> {
+    if id.is_empty() {
+        return Ok(Html::default());
+    }
+    if let Some(details) = queue.get(id).await? {
+        let state = format!("{:?}", details.status).to_lowercase();
+        let time = if details.status == TaskStatus::Running { "Started" } else { "Due" };
+        let headings = ["Task", "Payload", "Attempts", time, "Last error", ""];
+        return Ok(card(
+            &format!("Found: {state}"),
+            table(headings, [row(name, &details, may_change)], ""),
+        ));
+    }
+    Ok(match queue.result(id).await? {
+        Some(result) => {
+            let result = code(cut(&result, MAX_ERROR_CHARS)).only_if(!result.is_empty());
+            card("Found: succeeded", facts([("Task", text(id)), ("Result", result)]))
+        }
+        None => card("Not found", text("The task has succeeded, was canceled, or never existed.")),
+    })
+}
+
+fn schedules(all: &[Schedule]) -> Html {
+    let rows = all.iter().map(|schedule| {
+        let (entry, zone) = (&schedule.entry, schedule.time_zone.as_deref().unwrap_or("UTC"));
+        [
+            text(&entry.task.id),
+            html!("{}{}", code(&entry.pattern), aside(zone)),
+            code(cut(&entry.task.payload, MAX_CHARS)),
+            text(when(entry.next_ms)),
+            text(count(schedule.skipped_runs)).only_if(schedule.skips_overlapping),
+        ]
+    });
+    let headings = ["Schedule", "Times", "Payload", "Next", "Skipped"];
+    card("Schedules", table(headings, rows, "None.")).only_if(!all.is_empty())
+}
+
+fn limits(limits: Limits) -> Html {
+    let number = |limit: Option<u32>| limit.map(text).unwrap_or_default();
+    let all = [
+        ("Running at once", number(limits.running)),
+        ("Started per second", number(limits.per_second)),
+    ];
+    card("Limits", facts(all)).only_if(limits != Limits::default())
 }
 
 /// Without a leader, it shows what a replica last knew.

@@ -40,6 +40,13 @@ async fn ask(
             format!("the request is malformed, unsupported, or larger than {MAX_ASK_BYTES} bytes");
         return Ok(Err(TableError::Invalid(why)));
     };
+    if let Ask::Workflow { queue, call, effects } = &ask {
+        let Ok(call) = serde_json::from_str(call) else {
+            return Ok(Err(TableError::Invalid("the call is malformed or unsupported".into())));
+        };
+        let reply = api.call_workflows(who.as_ref(), queue, &call, effects).await?;
+        return Ok(reply.map(|reply| Reply::Workflow(serde_json::json!(reply).to_string())));
+    }
     if let Ask::Commit(txn) = &ask {
         if let Err(invalid) = api.authorize_transaction(who.as_ref(), txn).await? {
             return Ok(Err(invalid));

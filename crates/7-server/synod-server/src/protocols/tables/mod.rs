@@ -9,6 +9,8 @@ mod http;
 mod metered;
 pub(super) mod permissions;
 mod teams;
+mod workflow_upkeep;
+mod workflows;
 
 use std::io;
 use std::sync::Arc;
@@ -47,7 +49,7 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
     let mut events = Events::new(context);
     let reconciler = reconcile_with(router, healing, move |event| events.report(event));
     let routes = http::routes().route(ASK_PATH, post(grpc::answer));
-    Ok(Service::new(routes.with_state(Arc::new(api)))
+    Ok(workflow_upkeep::add_to(Service::new(routes.with_state(Arc::new(api))), context)
         .with_internal_loop(context, "reconciler", reconciler)
         .with_internal_loop(context, "row-expiry", expiry))
 }

@@ -168,7 +168,10 @@ pub(super) async fn transact(ParsedRequest(call, mut body): ParsedRequest<Body>)
 }
 
 impl Body {
-    fn into_transaction(self, trace: Option<&Traceparent>) -> Result<Transaction, ApiError> {
+    pub(super) fn into_transaction(
+        self,
+        trace: Option<&Traceparent>,
+    ) -> Result<Transaction, ApiError> {
         let table_of = |own: Option<String>| {
             let why = "each row needs a `table`, unless the transaction has one";
             own.or_else(|| self.table.clone()).ok_or_else(|| ApiError::invalid(why))

@@ -1,0 +1,101 @@
+//! [`Link`]: takes the calls of the Rust SDK to the service, in this process or on a cluster.
+
+use std::time::Duration;
+
+use synod_base::Backoff;
+use synod_client::kv::Backend;
+use synod_client::{ClientError, NodeHandle, Remote};
+use synod_request::auth::Identity;
+use synod_tables::{Ask, Router, TableError, Tables, Transaction, TxnScope};
+use tokio::time::{Instant, sleep};
+
+use super::call::{Call, Reply, invalid};
+use super::service::{WorkflowService, table_of};
+
+pub(super) enum Link {
+    /// The service has all rights, so each call is authorized for `user` first.
+    Node {
+        queue: String,
+        user: NodeHandle,
+        service: Box<WorkflowService>,
+    },
+    Remote {
+        queue: String,
+        remote: Remote,
+    },
+}
+
+impl Link {
+    pub fn new(
+        queue: &str,
+        backend: Option<Backend<'_>>,
+        router: Option<&Router>,
+    ) -> Result<Self, TableError> {
+        table_of(queue)?;
+        Ok(match backend.ok_or_else(|| invalid("workflows need a Synod node or cluster"))? {
+            Backend::Remote(remote) => Link::Remote { queue: queue.into(), remote: remote.clone() },
+            Backend::Node(user) => {
+                let new = || Router::new(user.on_behalf_of(Identity::Node));
+                let service = WorkflowService::new(&router.cloned().unwrap_or_else(new), queue)?;
+                Link::Node { queue: queue.into(), user: user.clone(), service: Box::new(service) }
+            }
+        })
+    }
+
+    pub fn scope(&self) -> TxnScope {
+        match self {
+            Link::Node { service, .. } => TxnScope::new(service.router.clone()),
+            Link::Remote { remote, .. } => TxnScope::new(remote.clone()),
+        }
+    }
+
+    /// Repeats the call while that is safe, and no node serves it.
+    pub async fn call(&self, call: &Call, effects: &Transaction) -> Result<Reply, TableError> {
+        let (started_at, mut backoff, mut unknown) = (Instant::now(), BACKOFF, None);
+        loop {
+            let error = match Box::pin(self.send(call, effects)).await {
+                Err(error) if call.only_reads() => error.into_retryable(),
+                Err(error) => error,
+                reply => return reply,
+            };
+            let may_repeat = match error {
+                TableError::Unavailable(_) => true,
+                TableError::Unknown(_) => {
+                    unknown = Some(error.clone());
+                    !matches!(call, Call::Retry { .. })
+                }
+                _ => false,
+            };
+            if !may_repeat || started_at.elapsed() >= RETRY_TIMEOUT {
+                return Err(unknown.unwrap_or(error));
+            }
+            sleep(backoff.next_delay()).await;
+        }
+    }
+
+    async fn send(&self, call: &Call, effects: &Transaction) -> Result<Reply, TableError> {
+        match self {
+            Link::Node { queue, user, service } => {
+                user.authorize(call.needs(queue)).await.map_err(ClientError::from)?;
+                service.execute(call, effects).await
+            }
+            Link::Remote { queue, remote } => {
+                let call = serde_json::to_string(call).expect("a call has only strings as keys");
+                let ask = Ask::Workflow { queue: queue.clone(), call, effects: effects.clone() };
+                match remote.ask(ask).await? {
+                    synod_tables::Reply::Workflow(reply) => {
+                        serde_json::from_str(&reply).map_err(|_| unexpected())
+                    }
+                    _ => Err(unexpected()),
+                }
+            }
+        }
+    }
+}
+
+pub(super) fn unexpected() -> TableError {
+    TableError::Unknown("the response does not match the request".into())
+}
+
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(500));
+const RETRY_TIMEOUT: Duration = Duration::from_secs(10);

@@ -1,0 +1,127 @@
+//! The rules for what the function of a run does: steps, waits, children and its end.
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::Result;
+use super::turns::shortened;
+use crate::workflows::call::{Action, Event, Reply, Retries, invalid};
+use crate::workflows::records::{
+    Outcome, RunRecord, Step, StepKind, child_key, signal_key, step_key,
+};
+use crate::workflows::rows::Rows;
+
+pub fn act(rows: &mut Rows, id: &str, turn: u64, action: &Action) -> Result<Reply> {
+    let Some(mut run) = rows.run(id)?.filter(|run| run.turn == turn && run.task.is_some()) else {
+        return Ok(Reply::Suspended);
+    };
+    let (name, kind) = match action {
+        Action::Step { name, .. } => (name, StepKind::Step),
+        Action::Child { name, .. } => (name, StepKind::Child),
+        Action::Wait { name, event: Event::Time, .. } => (name, StepKind::Sleep),
+        Action::Wait { name, event: Event::Signal(_), .. } => (name, StepKind::Receive),
+        Action::Wait { name, event: Event::Child(_), .. } => (name, StepKind::Join),
+        Action::End(outcome) => {
+            run.end(rows, outcome.clone())?;
+            return rows.save(&run).map(|()| Reply::Suspended);
+        }
+    };
+    let key = step_key(id, name);
+    let (mut step, is_new) = match rows.get::<Step>(&key)? {
+        Some(step) if step.outcome != Outcome::Pending => return Ok(Reply::Stored(step.outcome)),
+        Some(step) if step.kind == kind => (step, false),
+        _ => (run.new_entry(name, kind, run.active_ms.min(rows.now_ms))?, true),
+    };
+    let mut awaited = None;
+    step.outcome = match action {
+        Action::Step { result: Ok(result), .. } => Outcome::Succeeded { result: result.clone() },
+        Action::Step { result: Err(error), retries, .. } => {
+            fail_attempt(&mut step, error, *retries, rows.now_ms)
+        }
+        Action::Wait { event, timeout_ms, .. } => {
+            if is_new {
+                step.until_ms = timeout_ms.map(|timeout_ms| rows.now_ms.saturating_add(timeout_ms));
+            }
+            awaited = Some(event.clone());
+            wait(rows, &mut run, event, step.until_ms)?
+        }
+        Action::Child { workflow, payload, .. } => {
+            start_child(rows, &run, name, workflow, payload)?
+        }
+        Action::End(_) => unreachable!("it has returned above"),
+    };
+    run.failed_step = matches!(step.outcome, Outcome::Failed { .. }).then(|| name.clone());
+    let is_pending = step.outcome == Outcome::Pending;
+    if is_pending {
+        run.suspend(rows, &step, awaited);
+    } else {
+        (step.ended_ms, run.active_ms) = (Some(rows.now_ms), rows.now_ms);
+    }
+    let size = rows.put(key, &step);
+    run.history_bytes += if is_pending { 0 } else { size };
+    rows.save(&run)?;
+    Ok(if is_pending { Reply::Suspended } else { Reply::Stored(step.outcome) })
+}
+
+fn fail_attempt(step: &mut Step, error: &str, retries: Retries, now_ms: u64) -> Outcome {
+    step.failures = step.failures.saturating_add(1);
+    step.until_ms = retries.pause_ms(step.failures).map(|pause_ms| now_ms.saturating_add(pause_ms));
+    if step.until_ms.is_none() {
+        return Outcome::Failed { error: shortened(error) };
+    }
+    step.retried_error = Some(shortened(error));
+    Outcome::Pending
+}
+
+/// An event that has come wins over the timeout, however late the worker is.
+fn wait(rows: &Rows, run: &mut RunRecord, event: &Event, until_ms: Option<u64>) -> Result<Outcome> {
+    if std::mem::take(&mut run.info.canceling) {
+        return Ok(Outcome::Canceled);
+    }
+    let is_due = until_ms.is_some_and(|until_ms| until_ms <= rows.now_ms);
+    let outcome = match event {
+        Event::Time if is_due => Outcome::Succeeded { result: "null".into() },
+        Event::Time => Outcome::Pending,
+        Event::Signal(name) => receive(rows, run, name)?,
+        Event::Child(child) => match rows.get(&child_key(&run.info.id, child))? {
+            // A canceled outcome would look like the cancellation of the parent.
+            Some(Outcome::Canceled) => {
+                Outcome::Failed { error: format!("run {child} was canceled") }
+            }
+            Some(outcome) => outcome,
+            None => return Err(invalid(format!("run {child} is not a child of this run")).into()),
+        },
+    };
+    Ok(if outcome == Outcome::Pending && is_due { Outcome::TimedOut } else { outcome })
+}
+
+fn receive(rows: &Rows, run: &mut RunRecord, name: &str) -> Result<Outcome> {
+    let Some(index) = run.inbox.iter().position(|(sent, _)| sent == name) else {
+        return Ok(Outcome::Pending);
+    };
+    let (_, signal_id) = run.inbox.remove(index);
+    let key = signal_key(&run.info.id, &signal_id);
+    let signal: Step =
+        rows.get(&key)?.ok_or_else(|| invalid(format!("the row {key:?} is missing")))?;
+    Ok(signal.outcome)
+}
+
+/// The child's ID has a fixed length at any depth. It differs among parents that have had the same ID.
+fn start_child(
+    rows: &mut Rows,
+    parent: &RunRecord,
+    name: &str,
+    workflow: &str,
+    payload: &str,
+) -> Result<Outcome> {
+    let origin = format!("{}/{}/{name}", parent.info.id, parent.info.started_ms);
+    let id = format!("{workflow:.100}-{:016x}", xxh3_64(origin.as_bytes()));
+    if rows.run(&id)?.is_some() {
+        return Err(invalid(format!("another run has the child's ID {id}")).into());
+    }
+    let mut child = RunRecord::create(rows, &id, workflow, payload);
+    child.info.parent = Some(parent.info.id.clone());
+    child.wake(rows);
+    rows.save(&child)?;
+    rows.put(child_key(&parent.info.id, &id), &Outcome::Pending);
+    Ok(Outcome::Succeeded { result: format!("\"{id}\"") })
+}

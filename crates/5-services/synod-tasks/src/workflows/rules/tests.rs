@@ -1,0 +1,212 @@
+//! The rules on a table in memory, in the orders that matter.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::{Result, act, cancel, expire, on_dead_task, resume, retry, signal, start};
+use crate::workflows::call::{Action, Event, Reply, Retries};
+use crate::workflows::records::{Outcome, RunRecord, RunState, TaskPurpose, parts_prefix, run_key};
+use crate::workflows::rows::{Halt, Rows};
+
+#[derive(Default)]
+struct World {
+    table: BTreeMap<String, Bytes>,
+    /// Each with its delay. No worker removes them.
+    tasks: BTreeMap<String, u64>,
+    now_ms: u64,
+}
+
+impl World {
+    fn with_run() -> (Self, u64) {
+        let mut world = World { now_ms: 1_000, ..World::default() };
+        assert_eq!(world.apply(|rows| start(rows, "r", "w", "1")), Reply::Done);
+        let turn = world.resume("r");
+        (world, turn)
+    }
+
+    fn try_apply(&mut self, rule: impl Fn(&mut Rows) -> Result<Reply>) -> Result<Reply> {
+        let mut keys = BTreeSet::<String>::new();
+        loop {
+            let found = keys.iter().map(|key| (key.clone(), self.table.get(key).cloned()));
+            let mut rows = Rows::new(found.collect(), self.now_ms);
+            match rule(&mut rows) {
+                Err(Halt::Unread(key)) => assert!(keys.insert(key)),
+                Err(error) => return Err(error),
+                Ok(reply) => {
+                    let (new, canceled) = rows.apply(&mut self.table);
+                    self.tasks.retain(|id, _| !canceled.contains(id));
+                    self.tasks.extend(new);
+                    return Ok(reply);
+                }
+            }
+        }
+    }
+
+    fn apply(&mut self, rule: impl Fn(&mut Rows) -> Result<Reply>) -> Reply {
+        self.try_apply(rule).unwrap()
+    }
+
+    fn run(&self, id: &str) -> RunRecord {
+        serde_json::from_slice(&self.table[&run_key(id)]).unwrap()
+    }
+
+    fn resume(&mut self, id: &str) -> u64 {
+        let task = self.run(id).task.unwrap();
+        assert!(self.tasks.contains_key(&task));
+        match self.apply(|rows| resume(rows, &task, TaskPurpose::CONTINUE)) {
+            Reply::Resumed(run) => run.turn,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn act(&mut self, id: &str, turn: u64, action: &Action) -> Reply {
+        self.apply(|rows| act(rows, id, turn, action))
+    }
+
+    fn signal(&mut self, signal_id: &str) -> Reply {
+        self.apply(|rows| signal(rows, "r", "go", signal_id, signal_id))
+    }
+}
+
+fn step(name: &str, result: std::result::Result<&str, &str>, attempts: u32) -> Action {
+    let result = result.map(String::from).map_err(String::from);
+    Action::Step {
+        name: name.into(),
+        result,
+        retries: Retries::new(attempts, Duration::from_secs(1)),
+    }
+}
+
+fn receive(name: &str) -> Action {
+    Action::Wait { name: name.into(), event: Event::Signal("go".into()), timeout_ms: Some(500) }
+}
+
+fn succeeded(result: &str) -> Reply {
+    Reply::Stored(Outcome::Succeeded { result: result.into() })
+}
+
+fn failure() -> Outcome {
+    Outcome::Failed { error: "no".into() }
+}
+
+#[test]
+fn the_first_outcome_of_a_step_stays_and_an_old_turn_changes_nothing() {
+    let (mut world, turn) = World::with_run();
+    assert_eq!(world.apply(|rows| start(rows, "r", "other", "2")), Reply::Duplicate);
+    assert_eq!(world.act("r", turn, &step("a", Ok("1"), 1)), succeeded("1"));
+    assert_eq!(world.act("r", turn, &step("a", Err("late"), 1)), succeeded("1"));
+    assert_eq!(world.act("r", turn, &receive("b")), Reply::Suspended);
+    let before = world.table.clone();
+    assert_eq!(world.act("r", turn, &step("c", Ok("1"), 1)), Reply::Suspended);
+    assert_eq!(world.act("r", turn, &Action::End(failure())), Reply::Suspended);
+    assert_eq!(world.table, before);
+}
+
+#[test]
+fn a_signal_replaces_the_timer_and_one_after_the_timeout_is_kept_for_the_next_wait() {
+    let (mut world, turn) = World::with_run();
+    world.act("r", turn, &receive("a"));
+    let timer = world.run("r").task.unwrap();
+    assert_eq!(world.tasks[&timer], 500);
+    assert_eq!([world.signal("1"), world.signal("1")], [Reply::Done, Reply::Duplicate]);
+    assert!(!world.tasks.contains_key(&timer));
+    world.now_ms += 9_000;
+    let turn = world.resume("r");
+    assert_eq!(world.act("r", turn, &receive("a")), succeeded("1"));
+    world.act("r", turn, &receive("b"));
+    world.now_ms += 500;
+    let turn = world.resume("r");
+    assert_eq!(world.act("r", turn, &receive("b")), Reply::Stored(Outcome::TimedOut));
+    world.signal("2");
+    assert_eq!(world.act("r", turn, &receive("b")), Reply::Stored(Outcome::TimedOut));
+    assert_eq!(world.act("r", turn, &receive("c")), succeeded("2"));
+}
+
+#[test]
+fn a_cancellation_ends_one_wait_however_often_it_is_sent() {
+    let (mut world, turn) = World::with_run();
+    world.apply(|rows| cancel(rows, "r", false));
+    assert_eq!(world.act("r", turn, &step("a", Ok("1"), 1)), succeeded("1"));
+    assert_eq!(world.act("r", turn, &receive("b")), Reply::Stored(Outcome::Canceled));
+    assert_eq!(world.apply(|rows| cancel(rows, "r", false)), Reply::Done);
+    assert_eq!(world.act("r", turn, &receive("c")), Reply::Suspended);
+    world.apply(|rows| cancel(rows, "r", true));
+    assert_eq!(world.run("r").info.state, RunState::Canceled);
+    assert!(matches!(world.signal("1"), Reply::Refused(_)));
+}
+
+#[test]
+fn a_retry_reopens_a_failed_step_unless_the_function_has_gone_on() {
+    let (mut world, turn) = World::with_run();
+    assert_eq!(world.act("r", turn, &step("a", Err("no"), 2)), Reply::Suspended);
+    assert_eq!(world.tasks[&world.run("r").task.unwrap()], 1_000);
+    let turn = world.resume("r");
+    assert_eq!(world.act("r", turn, &step("a", Err("no"), 2)), Reply::Stored(failure()));
+    world.act("r", turn, &Action::End(failure()));
+    world.apply(|rows| retry(rows, "r"));
+    let turn = world.resume("r");
+    assert_eq!(world.act("r", turn, &step("a", Ok("1"), 2)), succeeded("1"));
+
+    world.act("r", turn, &step("b", Err("no"), 1));
+    world.act("r", turn, &step("undo", Ok("1"), 1));
+    world.act("r", turn, &Action::End(failure()));
+    world.apply(|rows| retry(rows, "r"));
+    let turn = world.resume("r");
+    assert_eq!(world.act("r", turn, &step("b", Ok("1"), 1)), Reply::Stored(failure()));
+}
+
+#[test]
+fn a_dead_task_fails_a_child_and_wakes_its_parent() {
+    let (mut world, turn) = World::with_run();
+    let child = Action::Child { name: "c".into(), workflow: "w".into(), payload: "1".into() };
+    let Reply::Stored(Outcome::Succeeded { result }) = world.act("r", turn, &child) else {
+        panic!()
+    };
+    let id: String = serde_json::from_str(&result).unwrap();
+    let join = Action::Wait { name: "j".into(), event: Event::Child(id.clone()), timeout_ms: None };
+    assert_eq!(world.act("r", turn, &join), Reply::Suspended);
+    assert_eq!(world.run("r").task, None);
+    let task = world.run(&id).task.unwrap();
+    world.apply(|rows| on_dead_task(rows, &task, TaskPurpose::CONTINUE, "lost"));
+    assert!(!world.tasks.contains_key(&task));
+    let turn = world.resume("r");
+    assert!(matches!(world.act("r", turn, &join), Reply::Stored(Outcome::Failed { .. })));
+}
+
+#[test]
+fn an_id_is_free_only_when_all_rows_of_its_run_are_gone() {
+    let (mut world, turn) = World::with_run();
+    world.act("r", turn, &step("a", Err("no"), 1));
+    world.act("r", turn, &Action::End(failure()));
+    let keys = Vec::from_iter(
+        world.table.keys().filter(|key| key.starts_with(&parts_prefix("r"))).cloned(),
+    );
+    let seen = world.run("r");
+    world.apply(|rows| expire(rows, &seen, &keys[..1], false));
+    assert_eq!(world.apply(|rows| retry(rows, "r")), Reply::NotFound);
+    assert_eq!(world.apply(|rows| start(rows, "r", "w", "2")), Reply::Duplicate);
+    let seen = world.run("r");
+    world.apply(|rows| expire(rows, &seen, &keys[1..], true));
+    assert_eq!(world.table, BTreeMap::new());
+    world.now_ms += 1_000;
+    assert_eq!(world.apply(|rows| start(rows, "r", "w", "2")), Reply::Done);
+    assert_eq!(world.act("r", turn, &step("a", Ok("old"), 1)), Reply::Suspended);
+}
+
+#[test]
+fn the_history_and_the_inbox_are_bounded() {
+    let (mut world, turn) = World::with_run();
+    (0..100).for_each(|number| assert_eq!(world.signal(&number.to_string()), Reply::Done));
+    assert!(matches!(world.signal("more"), Reply::Refused(_)));
+    let large = "1".repeat(64 * 1024);
+    let stored = (0..100).take_while(|number| {
+        world
+            .try_apply(|rows| act(rows, "r", turn, &step(&number.to_string(), Ok(&large), 1)))
+            .is_ok()
+    });
+    assert_eq!(stored.count(), 48);
+    world.act("r", turn, &Action::End(failure()));
+    assert_eq!(world.run("r").info.state, RunState::Failed);
+}
