@@ -162,6 +162,7 @@ fn show(args: &SimArgs, report: &Report) {
             Kind::Files => " --files",
             Kind::Tasks => " --tasks",
             Kind::Shop => " --shop",
+            Kind::Workflows => " --workflows",
             Kind::Sql => " --sql",
             Kind::Sites => " --sites",
             Kind::RedisSites => " --redis-sites",

@@ -48,6 +48,9 @@ struct Arguments {
     /// Workload: transactions with orders, stock, events and tasks.
     #[arg(long, group = "workload")]
     shop: bool,
+    /// Workload: runs of workflows with signals, timeouts, children and cancellations.
+    #[arg(long, group = "workload")]
+    workflows: bool,
     /// Workload: SQL routers that commit across shards, take IDs and pause tables.
     #[arg(long, group = "workload")]
     sql: bool,
@@ -97,6 +100,7 @@ fn main() -> ExitCode {
         Arguments { files: true, .. } => Kind::Files,
         Arguments { tasks: true, .. } => Kind::Tasks,
         Arguments { shop: true, .. } => Kind::Shop,
+        Arguments { workflows: true, .. } => Kind::Workflows,
         Arguments { sql: true, .. } => Kind::Sql,
         Arguments { sites: true, .. } => Kind::Sites,
         Arguments { redis_sites: true, .. } => Kind::RedisSites,

@@ -147,6 +147,8 @@ pub enum Kind {
     Tasks,
     /// Transactions with orders, stock, events and tasks.
     Shop,
+    /// Runs of workflows with signals, timeouts, children and cancellations.
+    Workflows,
     /// SQL routers and their shards.
     Sql,
     /// Sites that replicate merging keys. It simulates no cluster.
@@ -184,6 +186,7 @@ impl Run {
                 | Kind::Topics
                 | Kind::Files
                 | Kind::Shop
+                | Kind::Workflows
                 | Kind::Tasks
         );
         let counts = if moves { [3, 3, 4, 4, 5, 5, 1] } else { [3, 3, 3, 3, 3, 5, 1] };
@@ -220,6 +223,7 @@ impl Run {
             | Kind::Topics
             | Kind::Files
             | Kind::Shop
+            | Kind::Workflows
             | Kind::Tasks => tables::SETTLING,
         };
         Run {
@@ -271,6 +275,7 @@ impl Run {
             | Kind::Topics
             | Kind::Files
             | Kind::Shop
+            | Kind::Workflows
             | Kind::Tasks => self.tables_tick(),
         }
         self.change_protocol();

@@ -68,6 +68,7 @@ impl ProtocolChanges {
                 | Kind::Topics
                 | Kind::Files
                 | Kind::Shop
+                | Kind::Workflows
                 | Kind::Tasks
         ) {
             counters.insert("partition_protocol_changes", self.partition_count);

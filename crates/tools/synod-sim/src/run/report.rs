@@ -51,6 +51,7 @@ impl Run {
             | Kind::Topics
             | Kind::Files
             | Kind::Shop
+            | Kind::Workflows
             | Kind::Tasks => self.check_tables(),
         };
         let mut violations = std::mem::take(&mut self.world.violations);

@@ -15,6 +15,7 @@ fn a_seed_run_twice_gives_the_same_trace() {
         Kind::Files,
         Kind::Tasks,
         Kind::Shop,
+        Kind::Workflows,
         Kind::Sql,
     ] {
         let (first, second) = (run(kind, Consensus::Raft, 5), run(kind, Consensus::Raft, 5));

@@ -21,7 +21,7 @@ use crate::launch::{BUILD_OPTIMIZED_SIM, OPTIMIZED_SIM};
 use crate::step::{self, target};
 
 /// Seeds per workload in the control run. Jobs take longer, and exercise everything that keys do.
-const CONTROL: [(&str, u64); 13] = [
+const CONTROL: [(&str, u64); 14] = [
     ("keys", 20),
     ("jobs", 5),
     ("programs", 5),
@@ -31,6 +31,7 @@ const CONTROL: [(&str, u64); 13] = [
     ("files", 5),
     ("tasks", 5),
     ("shop", 2),
+    ("workflows", 2),
     ("sql", 5),
     ("sites", 50),
     ("redis-sites", 2),

@@ -66,6 +66,7 @@ pub(super) struct TableChecker {
     pub orders: Vec<super::shop::Order>,
     pub files: FileHistory,
     pub tasks: TaskHistory,
+    pub runs: super::workflows::RunHistory,
     writers: BTreeMap<(Place, u64), u64>,
     numbers: u64,
     violations: Vec<Violation>,
@@ -94,6 +95,7 @@ impl TableChecker {
         self.observations.forget_clients();
         self.topics.forget_clients();
         self.tasks.forget_workers();
+        self.runs.is_drained = false;
         TableChecker {
             is_corrupted: false,
             damage: Damage::Never,

@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 use crate::run::tables::checker::Shared;
 use crate::run::tables::work::pause;
 
-pub(super) fn connect(
+pub(in crate::run::tables) fn connect(
     tasks: &mut JoinSet<()>,
     node: NodeHandle,
     checker: Shared,

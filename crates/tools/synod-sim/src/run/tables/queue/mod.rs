@@ -6,7 +6,7 @@
 //!   result is not that of its task.
 //! - `tables-settle`: a task stays in the queue.
 
-mod link;
+pub(super) mod link;
 mod transactions;
 
 use std::collections::{BTreeMap, BTreeSet};
