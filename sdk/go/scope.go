@@ -158,11 +158,16 @@ func (s *Scope) value(ctx context.Context, table, key string) (Value, error) {
 }
 
 func (s *Scope) commit(ctx context.Context) (Result, error) {
+	if len(s.read) <= 1 && len(s.scans) == 0 && len(s.effects.steps) == 0 && s.effects.once == nil {
+		return Result{}, nil
+	}
+	s.addConditions()
+	return s.client.Commit(ctx, &s.effects)
+}
+
+func (s *Scope) addConditions() {
 	for _, condition := range s.scans {
 		s.effects.step("when", condition)
-	}
-	if len(s.read) <= 1 && len(s.effects.steps) == 0 && s.effects.once == nil {
-		return Result{}, nil
 	}
 	for row, value := range s.read {
 		if value == nil {
@@ -171,5 +176,4 @@ func (s *Scope) commit(ctx context.Context) (Result, error) {
 			s.effects.WhenEqual(row.table, row.key, value)
 		}
 	}
-	return s.client.Commit(ctx, &s.effects)
 }

@@ -3,9 +3,10 @@
 import asyncio
 import contextvars
 import inspect
+import json
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from typing import Any, Self, Unpack
@@ -16,11 +17,13 @@ from ._errors import ChannelClosed, LeaseLost
 from ._loop import T, background_loop, blocking, run
 from ._transaction import TaskOptions, _Effects
 from .aio._indexes import IndexScan, IndexScanOptions, IndexValue
+from .aio._run import Interrupted, Raised, StepOptions, value_of
 from .aio._scan import Scan, ScanOptions
 from .aio._scope import Runs
 from .aio._services import Instance, Registration
 from .aio._transport import ClientOptions
 from .aio._worker import Task
+from .aio._workflows import function_of
 
 
 class Table:
@@ -168,6 +171,70 @@ class Queue:
                 worker.result()
 
 
+class Run:
+    """One run of a workflow. Its function stops when it has to wait, and later runs again from its start.
+
+    So everything that may differ between two calls belongs in a step. Each step needs its own name.
+    """
+
+    def __init__(self, run: aio.Run) -> None:
+        self._aio, self.id = run, run.id
+
+    sleep = blocking(aio.Run.sleep)
+    receive = blocking(aio.Run.receive)
+    child = blocking(aio.Run.child)
+    join = blocking(aio.Run.join)
+
+    def step(self, name: str, function: Callable[[Scope], object], **options: Unpack[StepOptions]) -> Any:
+        """Runs a function until it succeeds, and returns its result as it is stored in JSON.
+
+        What it does with its scope commits with that result, exactly once. Any other effect happens at
+        least once. After the last attempt, or after a `PermanentFailure`, this raises `StepFailed`.
+        """
+        outcome, conflicts = self._aio._begin(name), 0
+        while outcome is None:
+            scope = aio.Scope(self._aio._transport)
+            result = _result_of(function, Scope(scope))
+            outcome = run(self._aio._report(name, scope, result, options, conflicts))
+            conflicts += 1
+        return value_of(name, outcome)
+
+
+class Workflows:
+    """The runs of one queue, which should have no other tasks. Payloads and results are stored as JSON."""
+
+    def __init__(self, workflows: aio.Workflows) -> None:
+        self._aio = workflows
+
+    start = blocking(aio.Workflows.start)
+    signal = blocking(aio.Workflows.signal)
+    result = blocking(aio.Workflows.result)
+    cancel = blocking(aio.Workflows.cancel)
+    retry = blocking(aio.Workflows.retry)
+    get = blocking(aio.Workflows.get)
+    runs = blocking(aio.Workflows.runs)
+    set_schedule = blocking(aio.Workflows.set_schedule)
+
+    def work(
+        self,
+        functions: Mapping[str, Callable[[Run, Any], object]],
+        *,
+        slots: int = 16,
+        ttl: int = 10,
+        stop: threading.Event | None = None,
+    ) -> None:
+        """Continues runs, as `Queue.work` runs tasks. An exception that leaves a function fails its run."""
+        if any(map(inspect.iscoroutinefunction, functions.values())):
+            raise TypeError("an async function needs synod.aio.Client")
+
+        def handle(task: Task) -> None:
+            if resumed := run(aio.Run._resume(self._aio._transport, task)):
+                function, payload = function_of(resumed, functions), resumed._resumed["payload"]
+                run(resumed._end(_result_of(lambda: function(Run(resumed), json.loads(payload)))))
+
+        Queue(self._aio._queue).work(handle, slots=slots, ttl=ttl, stop=stop)
+
+
 class Counter:
     """A counter, which starts at 0."""
 
@@ -233,6 +300,9 @@ class Client:
 
     def queue(self, name: str) -> Queue:
         return Queue(self._aio.queue(name))
+
+    def workflows(self, queue: str) -> Workflows:
+        return Workflows(self._aio.workflows(queue))
 
     def topic(self, name: str) -> Topic:
         return Topic(self._aio.topic(name))
@@ -305,3 +375,12 @@ class Client:
 
     def __exit__(self, *_: object) -> None:
         self.close()
+
+
+def _result_of(function: Callable[..., object], *arguments: object) -> object:
+    try:
+        return function(*arguments)
+    except Exception as error:  # noqa: BLE001
+        return Raised(error)
+    except Interrupted:
+        return None  # The run knows why, and reports no result.

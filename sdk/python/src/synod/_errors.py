@@ -68,6 +68,32 @@ class PermanentFailure(Exception):
     """A handler raises it if another attempt would fail too. Its task is then dead at once."""
 
 
+class StepFailed(Exception):
+    """The last attempt of a workflow's step has failed. `error` is the text of its exception."""
+
+    def __init__(self, step: str, error: str) -> None:
+        super().__init__(step, error)
+        self.step, self.error = step, error
+
+    def __str__(self) -> str:
+        return f"step {self.step} failed: {self.error}"
+
+
+class RunFailed(Exception):
+    """The run whose result was awaited has failed."""
+
+    def __init__(self, id: str, error: str) -> None:
+        super().__init__(id, error)
+        self.id, self.error = id, error
+
+    def __str__(self) -> str:
+        return f"run {self.id} failed: {self.error}"
+
+
+class RunCanceled(Exception):
+    """A run was canceled. Its function may catch this, run further steps, and raise it again."""
+
+
 _BY_CODE: dict[str, type[Error]] = {
     "already_committed": AlreadyCommitted,
     "closed": ChannelClosed,

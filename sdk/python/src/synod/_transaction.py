@@ -5,10 +5,20 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Literal, Self, TypedDict, Unpack
 
-from ._encoding import Fields, Key, decode, encode, encode_key, given
+from ._encoding import Fields, Key, decode, encode, encode_key, given, to_json
 
 if TYPE_CHECKING:
     from .aio._worker import Task
+
+# Of the task that starts a run. They outlast a deployment in which only some workers know its workflow.
+RUN_ATTEMPTS = 10
+
+
+def start_payload(workflow: str, payload: object) -> bytes:
+    """The payload of a task that starts a run."""
+    if " " in workflow:
+        raise ValueError("a workflow's name cannot have a space")
+    return f"{workflow} {to_json(payload)}".encode()
 
 
 class AttemptOptions(TypedDict, total=False):
@@ -129,6 +139,10 @@ class _Effects:
         """
         optional = given(id=id, require_new=require_new or None)
         return self._step("enqueue", queue=queue, payload=encode(payload), **optional, **options)
+
+    def start(self, queue: str, workflow: str, id: str, payload: object = None) -> Self:
+        """Starts a run of a workflow, unless one with this ID exists."""
+        return self.enqueue(queue, start_payload(workflow, payload), id=id, attempts=RUN_ATTEMPTS)
 
     def cancel(self, queue: str, id: str) -> Self:
         """Removes a task, also a running one, and frees its ID. It ignores an absent or succeeded task.

@@ -17,6 +17,7 @@ from ._services import Instance, Registration
 from ._tables import Table, commit
 from ._topics import Topic
 from ._transport import ClientOptions, Effect, Transport
+from ._workflows import Workflows
 
 T = TypeVar("T")
 
@@ -37,6 +38,9 @@ class Client:
 
     def queue(self, name: str) -> Queue:
         return Queue(self._transport, name)
+
+    def workflows(self, queue: str) -> Workflows:
+        return Workflows(self._transport, queue)
 
     def topic(self, name: str) -> Topic:
         return Topic(self._transport, name)

@@ -64,6 +64,18 @@ class Scope(_Effects):
             rows.append((key, decode(stored if first is None else first, raw)))
         return rows
 
+    def _transaction(self) -> Transaction:
+        transaction = Transaction()
+        transaction._steps.update(self._steps)
+        for condition in self._scans:
+            transaction._step("when", **condition)
+        for (table, key), stored in self._read.items():
+            if stored is None:
+                transaction.when_absent(table, key)
+            else:
+                transaction.when_equal(table, key, stored)
+        return transaction
+
     async def _stored(self, table: str, key: str) -> bytes | None:
         for write in reversed(self._steps.get("write", [])):
             if write["table"] == table and "add" in write:
@@ -92,16 +104,8 @@ class Runs:
     async def commit(self, scope: Scope) -> bool:
         if len(scope._read) <= 1 and not scope._steps and not scope._scans and self._request_id is None:
             return True
-        transaction = Transaction()
+        transaction = scope._transaction()
         transaction._once = self._request_id
-        transaction._steps.update(scope._steps)
-        for condition in scope._scans:
-            transaction._step("when", **condition)
-        for (table, key), stored in scope._read.items():
-            if stored is None:
-                transaction.when_absent(table, key)
-            else:
-                transaction.when_equal(table, key, stored)
         try:
             await commit(scope._transport, transaction)
         except ConditionFailed as error:
