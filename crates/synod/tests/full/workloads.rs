@@ -22,6 +22,7 @@ mod settings;
 mod tables;
 mod target;
 mod topics;
+mod workflows;
 mod writers;
 
 use std::fmt::Debug;
@@ -154,6 +155,7 @@ const ADMINISTRATIVE: &[Kind] = &[
     kind::<redis::Counters>("merging", "Sites"),
     kind::<tables::Holds>("holds", "Tables"),
     kind::<tables::Steps>("steps", "Tables"),
+    kind::<workflows::Runs>("runs", "Workflows"),
     kind::<gateway::Routes>("routes", "Gateway"),
     kind::<files::BucketSettings>("s3-settings", "Files, S3"),
     kind::<files::Jobs>("jobs", "MapReduce"),
