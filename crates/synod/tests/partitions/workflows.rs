@@ -11,7 +11,8 @@ use synod::workflows::{Definitions, Retries, Run, RunError, RunState, WorkflowEr
 use synod_testkit::cluster::Cluster;
 use synod_testkit::web_client::WebClient;
 use synod_testkit::{TIMEOUT, refused, succeed, synod};
-use tokio::task::JoinSet;
+use tokio::runtime::Builder;
+use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
 struct Node {
@@ -28,12 +29,21 @@ impl Node {
         Node { runs: Workflows::new(&remote, "q").unwrap(), cluster, remote }
     }
 
-    /// Dropping the result kills the worker.
-    fn work(&self, definitions: Definitions) -> JoinSet<()> {
-        let (runs, mut worker) = (self.runs.clone(), JoinSet::new());
-        let options = WorkerOptions { slots: 4, lease_seconds: 2 };
-        worker.spawn(async move { runs.work(options, definitions, pending()).await.unwrap() });
-        worker
+    /// The worker has its own thread, because commands block the test's. Dropping the result kills it.
+    fn work(&self, definitions: Definitions) -> oneshot::Sender<()> {
+        let (endpoints, (alive, killed)) = (self.cluster.clients(), oneshot::channel());
+        let work = async move {
+            let remote = Remote::new(&endpoints, RemoteOptions::default()).unwrap();
+            let runs = Workflows::new(&remote, "q").unwrap();
+            let options = WorkerOptions { slots: 4, lease_seconds: 2 };
+            tokio::select! {
+                ended = runs.work(options, definitions, pending()) => ended.unwrap(),
+                _ = killed => {}
+            }
+        };
+        let runtime = Builder::new_current_thread().enable_all().build().unwrap();
+        std::thread::spawn(move || runtime.block_on(work));
+        alive
     }
 
     fn run(&self, line: &str) -> String {
@@ -120,7 +130,7 @@ fn definitions() -> Definitions {
     Definitions::default().with("confirm", confirm).with("gated", gated).with("fan-out", fan_out)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn runs_get_signals_timeouts_cancellations_and_the_outcomes_of_their_children() {
     let node = Node::start().await;
     let task = node.runs.start_task("confirm", "early", &()).unwrap();
@@ -152,7 +162,7 @@ async fn runs_get_signals_timeouts_cancellations_and_the_outcomes_of_their_child
     assert_eq!(Queue::new(&node.remote, "q").unwrap().counts().await.unwrap().later, 0);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn changed_code_continues_a_run_after_a_restart_and_a_name_used_twice_fails_it() {
     async fn changed(mut run: Run, (): ()) -> Result<Option<u32>, RunError> {
         add(&mut run, "inserted").await?;
@@ -179,7 +189,7 @@ async fn changed_code_continues_a_run_after_a_restart_and_a_name_used_twice_fail
     assert_eq!((node.result("bug").await, node.count("same").await), (Err(failure), 1));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn an_operator_is_alerted_to_a_failed_run_and_repairs_it() {
     let node = Node::start().await;
     let (_worker, web) = (node.work(definitions()), node.web());
@@ -212,7 +222,7 @@ async fn an_operator_is_alerted_to_a_failed_run_and_repairs_it() {
     assert!(node.refuse("workflows wait q t").contains("canceled"));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_run_whose_task_is_dead_fails_and_one_whose_task_is_gone_gets_another() {
     let node = Node::start().await;
     let queue = Queue::new(&node.remote, "q").unwrap();
@@ -227,7 +237,7 @@ async fn a_run_whose_task_is_dead_fails_and_one_whose_task_is_gone_gets_another(
     assert_eq!(queue.counts().await.unwrap().dead, 0);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_restored_table_continues_its_runs_after_their_stored_steps() {
     let node = Node::start().await;
     let _worker = node.work(definitions());
@@ -242,7 +252,7 @@ async fn a_restored_table_continues_its_runs_after_their_stored_steps() {
     assert_eq!((node.result("r").await, node.count("reserve").await), (Ok(json!(2)), 1));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn the_right_on_a_queue_covers_its_runs_but_not_the_rows_of_their_steps() {
     let node = Node::start().await;
     node.runs.start("confirm", "r", &()).await.unwrap();
