@@ -12,7 +12,7 @@ use synod_state::auth::Access::{Read, Write};
 use synod_state::auth::{Permission, ROOT, RangePermissions};
 use synod_state::kv::KeyRange;
 
-use crate::acl::{ranges, record, role_of};
+use crate::acl::{ranges, record, role_of, team};
 use crate::client::DEFAULT_USER;
 
 pub(super) const PREFIX: &[u8] = b"synod/redis/";
@@ -89,17 +89,16 @@ pub(super) fn of_user(known: &AuthSnapshot, name: &str) -> Access {
         _ if !known.enabled && name == DEFAULT_USER && selectors.is_none() => Access::All,
         None => Access::Unauthenticated,
         Some(user) if user.roles.contains(ROOT) => Access::All,
-        Some(user) if is_in_team(known, name) && !user.roles.contains(&role_of(name)) => {
+        Some(_) if team::former(known, name).is_some() => Access::Some(Permissions::default()),
+        Some(user)
+            if team::of_user(known, name).is_some() && !user.roles.contains(&role_of(name)) =>
+        {
             Access::All
         }
         Some(user) => {
             Access::Some(Permissions { selectors, ..merged(&granted(known, &user.roles)) })
         }
     }
-}
-
-fn is_in_team(known: &AuthSnapshot, name: &str) -> bool {
-    known.team_of(&Identity::User { name: name.into(), proved_at: known.revision() }).is_some()
 }
 
 /// What these roles were granted.

@@ -156,6 +156,7 @@ impl Router {
             self.mark(&table.name).await.map_err(TableError::into_retryable)?;
             self.check_replaceable(known.catalog.table(name)?).await?;
         }
+        Box::pin(self.check_team_has_room(table, deletion.mark)).await?;
         let was_reused = known.reused.contains(&id);
         let mut commands = deletion.missed.clone();
         if table.is_topic() && (replaces || was_reused) {

@@ -1,6 +1,7 @@
 //! Measures what each team stores, and purges the deleted tables for which its limits have no room.
 //!
-//! A deletion frees a team's quota at once. The table is then kept only while it fits beside the rest.
+//! A deletion frees a team's quota at once. The table is then kept only while it fits beside the rest. A table
+//! that an undelete has replaced is never purged early, so it keeps counting.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, OnceLock, Weak};
@@ -16,7 +17,7 @@ use super::quotas::{MAX_AGE, table_size};
 use crate::error::TableError;
 use crate::quota::QuotaTarget;
 use crate::table::{Scheme, Table, original_name};
-use crate::team::Team;
+use crate::team::{Team, owner_of_table};
 
 /// Knows the sizes of files, which are in tables that all teams share.
 pub trait FileSizes: Send + Sync {
@@ -50,7 +51,7 @@ pub struct TeamReport {
     deleted: Vec<(DeletionMark, usize, u64)>,
 }
 
-/// The sizes are those of one replica. Deleted tables do not count.
+/// The sizes are those of one replica. Deleted tables do not count, unless they were replaced.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct TeamUsage {
     pub partitions: usize,
@@ -98,15 +99,19 @@ impl TeamReport {
     fn surplus(&self) -> impl Iterator<Item = DeletionMark> {
         let (mut partitions, mut bytes) = (self.usage.partitions, self.usage.bytes());
         self.deleted.iter().filter_map(move |&(mark, own_partitions, own_bytes)| {
-            let fits = partitions + own_partitions <= self.team.max_partitions as usize
-                && self
-                    .quota_bytes
-                    .is_none_or(|quota| own_bytes == 0 || bytes + own_bytes <= quota);
+            let fits = self.allows(partitions + own_partitions, bytes, own_bytes);
             if fits {
                 (partitions, bytes) = (partitions + own_partitions, bytes + own_bytes);
             }
             (!fits).then_some(mark)
         })
+    }
+
+    fn allows(&self, partitions: usize, used_bytes: u64, added_bytes: u64) -> bool {
+        partitions <= self.team.max_partitions as usize
+            && self
+                .quota_bytes
+                .is_none_or(|quota| added_bytes == 0 || used_bytes + added_bytes <= quota)
     }
 }
 
@@ -134,7 +139,9 @@ impl Router {
                 };
                 teams.insert(name.clone(), report);
             }
-            let live = records.catalog.tables.iter().filter(|table| !table.is_deleted());
+            let counts =
+                |table: &&Table| !table.is_deleted() || records.replaced.contains(&table.id());
+            let live = records.catalog.tables.iter().filter(counts);
             let deleted = records
                 .expendable()
                 .into_iter()
@@ -168,6 +175,29 @@ impl Router {
             report.usage.file_bytes = known.get(&report.team.id).copied().unwrap_or(0);
         }
         Ok(TeamSurvey { teams: teams.into_values().collect(), file_error })
+    }
+
+    /// Fails if this deleted table does not fit into its team's limits beside what counts now.
+    pub(super) async fn check_team_has_room(
+        &self,
+        table: &Table,
+        mark: DeletionMark,
+    ) -> Result<(), TableError> {
+        let Some(owner) = owner_of_table(&table.name) else { return Ok(()) };
+        let survey = self.survey_teams(Consistency::Linearizable).await?;
+        let Some(team) = survey.teams.iter().find(|team| team.name == owner) else { return Ok(()) };
+        match team.deleted.iter().find(|(deleted, ..)| *deleted == mark) {
+            Some(&(_, partitions, bytes))
+                if !team.allows(team.usage.partitions + partitions, team.usage.bytes(), bytes) =>
+            {
+                Err(TableError::QuotaExceeded(format!(
+                    "{} does not fit into the limits of team {owner}: delete other data, purge the tables \
+                     that an undelete has replaced, or raise the limits with `synod teams alter`",
+                    table.original_name()
+                )))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Purges the deleted tables that exceed their team's limits.

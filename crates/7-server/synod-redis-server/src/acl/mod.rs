@@ -6,6 +6,7 @@
 pub(crate) mod ranges;
 pub(crate) mod record;
 mod set_user;
+pub(crate) mod team;
 
 use std::collections::BTreeSet;
 

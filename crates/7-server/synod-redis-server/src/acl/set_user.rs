@@ -6,11 +6,11 @@ use synod_base::FormatVersion;
 use synod_net::auth::{AuthSnapshot, Passwords};
 use synod_node::Identity;
 use synod_resp::Reply;
-use synod_resp::acl::User;
+use synod_resp::acl::{Selector, User};
 use synod_state::auth::{AuthCommand, PasswordHash, Permission, ROOT};
 
 use super::record::{self, CLUSTER_PASSWORD};
-use super::{is_caller, is_everybody, is_shared, load, make, own_role, ranges, role_of};
+use super::{is_caller, is_everybody, is_shared, load, make, own_role, ranges, role_of, team};
 use crate::args::{Answer, not_applied};
 use crate::client::DEFAULT_USER;
 use crate::{RedisServer, permissions};
@@ -31,18 +31,35 @@ impl SetUser<'_> {
         } else if self.rules.iter().map(Bytes::len).sum::<usize>() > MAX_RULE_BYTES {
             return Err(too_long());
         }
+        if let Some(former) = team::former(known, name)
+            && !self.rules.first().is_some_and(|rule| rule.eq_ignore_ascii_case(b"reset"))
+        {
+            let why =
+                format!("this user's rules are for the Redis of team {former}; begin with 'reset'");
+            return Err(refusal(&why));
+        }
         let role = own_role(known, name);
         let mut editable = role.to_vec();
         editable.retain(|own| ranges::is_pattern(own) || ranges::line_of(own).is_some());
-        let old = load(known, name, &editable).unwrap_or_default();
+        let mut old = load(known, name, &editable).unwrap_or_default();
+        // A member without rules has all of its team's keys. It keeps them unless the rules name some.
+        let has_pattern = |rule: &Bytes| rule.contains(&b'~') || rule.contains(&b'&');
+        if team::of_user(known, name).is_some()
+            && role.is_empty()
+            && !self.rules.iter().any(has_pattern)
+        {
+            old.root = Selector::unrestricted();
+        }
         let mut new = self.apply(old.clone()).await?;
         let password = self.take_cluster_password(&mut new).await?;
-        let wanted = match self.as_ranges(&new) {
+        let mut wanted = match self.as_ranges(&new) {
             Some(ranges) => ranges,
             None => vec![self.as_record(&new, password.as_ref()).await?],
         };
         self.check(&old, &new)?;
-        let record = wanted.first().filter(|own| record::version(own).is_some());
+        // The marker is granted before the rules that it confines.
+        wanted.splice(..0, team::of_user(known, name).map(team::marker));
+        let record = wanted.last().filter(|own| record::version(own).is_some());
         let [taking, giving, cleanup] = self.role_steps(&wanted, record.is_some())?;
         let login = match (known.users.contains_key(name), password) {
             (false, password) => vec![AuthCommand::UserAdd { name: name.into(), password }],
@@ -184,11 +201,14 @@ impl SetUser<'_> {
     fn role_steps(&self, wanted: &[Permission], is_record: bool) -> Answer<[Vec<AuthCommand>; 3]> {
         let (role, before) = (role_of(self.name), own_role(self.known, self.name));
         let (mut taking, mut giving, mut cleanup) = (Vec::new(), Vec::new(), Vec::new());
+        let mut markers = Vec::new();
         let resets_keys = self.has(&["reset", "resetkeys"]);
         for old in before.iter().filter(|old| wanted.iter().all(|new| new.range != old.range)) {
             let revoke =
                 AuthCommand::RoleRevokePermission { role: role.clone(), range: old.range.clone() };
-            if ranges::line_of(old).is_some() || record::version(old).is_some() {
+            if team::marked_by(old).is_some() {
+                markers.push(revoke);
+            } else if ranges::line_of(old).is_some() || record::version(old).is_some() {
                 // These restrict, so they stay until the new ones are in place.
                 cleanup.push(revoke);
             } else if resets_keys && permissions::span(&old.range).is_some() && !is_record {
@@ -199,6 +219,8 @@ impl SetUser<'_> {
                 cleanup.insert(0, revoke);
             }
         }
+        // A marker confines the old rules until the last of them is gone.
+        cleanup.append(&mut markers);
         let added = Vec::from_iter(wanted.iter().filter(|new| !before.contains(new)).cloned());
         let has_role =
             self.known.users.get(self.name).is_some_and(|user| user.roles.contains(&role));
@@ -220,9 +242,11 @@ impl SetUser<'_> {
         Ok(steps)
     }
 
-    /// The rules for clients that do not log in are never ranges.
+    /// The rules for clients that do not log in are never ranges. Nor are those for a team's Redis, because a
+    /// range also grants keys of the key-value store.
     fn has_record(&self) -> bool {
         is_everybody(self.known, self.name)
+            || team::of_user(self.known, self.name).is_some()
             || record::current(own_role(self.known, self.name)).is_some()
     }
 

@@ -238,11 +238,12 @@ pub(crate) fn write_durably(folder: &Path, name: &str, text: &str) -> io::Result
     sync_dir(folder)
 }
 
-/// Whether it is one of Synod's own entries in the data directory of any node or worker on this machine.
+/// Whether it is one of Synod's own entries in the data directory of any node or worker on this machine, or
+/// the dedicated directory of a node's log.
 pub(crate) fn is_node_state(path: &Path) -> bool {
     let stem = path.file_name().and_then(|name| name.to_str()?.split('.').next());
-    stem.is_some_and(|stem| STATE_STEMS.contains(&stem))
-        && path.parent().is_some_and(is_data_directory)
+    let has_own_name = stem.is_some_and(|stem| STATE_STEMS.contains(&stem));
+    (has_own_name && path.parent().is_some_and(is_data_directory)) || wal_dir::is_dedicated(path)
 }
 
 /// Whether a node or a worker uses the directory, or has used it.

@@ -214,6 +214,11 @@ pub(super) fn check_linked_is_own(data: &Path) -> Result<(), FolderError> {
     check().map_err(|source| FolderError::Unusable { path: path.clone(), source })
 }
 
+/// Whether some node on this machine keeps its log in this resolved directory.
+pub(super) fn is_dedicated(path: &Path) -> bool {
+    other_owner(path, Path::new("")).is_some()
+}
+
 /// The data directory other than `data` that owns the dedicated directory and still links to it.
 /// Both paths are resolved.
 fn other_owner(path: &Path, data: &Path) -> Option<PathBuf> {

@@ -155,6 +155,26 @@ fn tables_topics_and_queues_share_a_teams_partitions() {
 }
 
 #[test]
+fn replaced_tables_count_until_they_are_purged() {
+    let teams = Teams::start(&[]);
+    teams.create("shop");
+    teams.run("root", "teams alter shop --partitions 3").unwrap();
+    let run = |line: &str| teams.run("shop", &format!("tables {line}")).unwrap();
+    for line in ["create shop--a", "delete shop--a", "create shop--a", "undelete shop--a --replace"]
+    {
+        run(line);
+    }
+    assert_eq!(usage(&teams)["partitions"], json!(2));
+    run("undelete shop--a --replace");
+    for line in ["create shop--b", "delete shop--b", "create shop--b"] {
+        run(line);
+    }
+    // The background purge may come first.
+    teams.run("shop", "tables undelete shop--b --replace").unwrap_err();
+    assert_eq!(usage(&teams)["partitions"], json!(3));
+}
+
+#[test]
 fn a_quota_stays_with_its_name() {
     let teams = Teams::start(&[]);
     teams.run("root", "quotas set topic ann 150KiB").unwrap();

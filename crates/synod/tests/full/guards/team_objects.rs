@@ -350,7 +350,7 @@ fn a_name_that_is_in_use_is_refused_before_anything_changes() {
     teams.web("root").send("PUT", "/synod/v1/files/three--bucket/a", "x");
     let routes = "[[route]]\nname = 'site'\npath_prefix = '/'\nservice = 'four--web'";
     std::fs::write(teams.cluster.folder().join("routes.toml"), routes).unwrap();
-    teams.run("root", "gateway apply routes.toml").unwrap();
+    teams.run("root", "gateway apply routes.toml --force").unwrap();
     for (name, reason) in [
         ("four", "in use by the gateway's route site"),
         ("one", "in use by the key one--key"),

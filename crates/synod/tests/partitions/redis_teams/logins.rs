@@ -48,6 +48,24 @@ fn a_members_rules_apply_in_the_teams_redis_and_never_reach_the_shared_one() {
     talk(&mut ann, "GET cart:1 -> shop\nGET other -> NOPERM\nFLUSHALL -> NOPERM");
     teams.run(&["users", "alter", "ann", "--remove-role", "team:shop"]);
     talk(&mut ann, "GET cart:1 -> NOAUTH");
+    talk(&mut teams.client("ann", 0), "GET cart:1 -> NOPERM\nFLUSHDB -> NOPERM");
+    talk(
+        &mut root,
+        "ACL SETUSER ann +flushall -> ERR\nACL SETUSER ann reset on >new ~cart:* +get -> OK",
+    );
+    talk(&mut ann, "AUTH ann new -> OK\nGET cart:1 -> root");
+}
+
+#[test]
+fn a_members_rules_start_from_full_access_and_grant_no_key_of_the_store() {
+    let teams = Teams::start(1);
+    let [mut shop, mut root] = ["shop", "root"].map(|user| teams.client(user, 0));
+    talk(&mut root, "ACL SETUSER shop -flushall -> OK");
+    talk(&mut shop, "SET a 1 -> OK\nFLUSHALL -> NOPERM");
+    talk(&mut root, "ACL SETUSER blog ~* &* +@all -> OK");
+    assert!(!teams.run(&["roles", "describe", "redis:blog"]).contains("synod/redis/"));
+    teams.run(&["teams", "delete", "shop", "--yes"]);
+    assert!(!teams.run(&["roles", "list"]).contains("redis:shop"));
 }
 
 #[test]

@@ -45,13 +45,15 @@ pub enum KvScope {
     Sessions,
 }
 
+type KeyFilter<'a> = &'a dyn Fn(&[u8]) -> bool;
+
 impl KvState {
     /// The entries that a GET of this key returns. A list has only those whose stored key `is_readable`.
     pub fn find(
         &self,
         key: &Bytes,
         query: &Query,
-        is_readable: Option<&dyn Fn(&[u8]) -> bool>,
+        is_readable: Option<KeyFilter<'_>>,
     ) -> Result<Entries, ApiError> {
         let is_listed =
             |name: &Bytes| is_readable.is_none_or(|check| check(&keys::key(VALUES, name)));

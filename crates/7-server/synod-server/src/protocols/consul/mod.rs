@@ -125,7 +125,7 @@ struct Consul {
 }
 
 async fn serve(State(consul): State<Arc<Consul>>, request: Request) -> Response {
-    let answer = consul.answer(request).await;
+    let answer = Box::pin(consul.answer(request)).await;
     answer.unwrap_or_else(|ApiError { status, reason }| to_response(Reply::text(status, reason)))
 }
 

@@ -54,8 +54,12 @@ impl Teams {
         {
             commands.push(AuthCommand::UserDelete { name: team.into() });
         }
+        // The ACL rules of the team's first user go with that user.
+        let rules = format!("redis:{team}");
+        let mut holders = known.users.iter().filter(|(_, user)| user.roles.contains(&rules));
+        let ends_rules = holders.all(|(name, _)| name == team && !commands.is_empty());
         for (role, permissions) in &known.roles {
-            if *role == own_role {
+            if *role == own_role || (*role == rules && ends_rules) {
                 commands.push(AuthCommand::RoleDelete { role: role.clone() });
                 continue;
             }

@@ -40,7 +40,8 @@ impl Clients {
                 if run.steps.iter().any(is_endless) && has_none && !run.info.canceling {
                     self.signal(&id, 1).await?;
                 }
-                open = Some(format!("a run has not ended: {run:?}"));
+                let tasks = Box::pin(self.tasks_of(&id)).await;
+                open = Some(format!("a run has not ended: {run:?}; its tasks: {tasks:?}"));
             }
         }
         if open.is_some() {
@@ -110,11 +111,8 @@ impl TableChecker {
             }
         }
         if let Some(result) = run.result.as_ref().filter(|_| run.info.parent.is_none()) {
-            self.require(
-                *result == serde_json::json!(received).to_string(),
-                "workflow-signal",
-                what,
-            );
+            let expected = serde_json::json!(received).to_string();
+            self.require(*result == expected, "workflow-signal", what);
         }
         let is_canceled = run.info.state == RunState::Canceled;
         self.require(is_canceled || !known.forced.contains(id), "workflow-state", what);

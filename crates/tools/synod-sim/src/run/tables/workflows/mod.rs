@@ -11,8 +11,8 @@ use std::time::Duration;
 use fastrand::Rng;
 use synod_client::{Embedded, NodeHandle};
 use synod_tables::{Router, Scheme, TableError, Tables, Transaction};
-use synod_tasks::WorkerOptions;
 use synod_tasks::workflows::{RunState, WorkflowError, WorkflowService};
+use synod_tasks::{Queue, TaskError, TaskStatus, WorkerOptions};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -173,6 +173,18 @@ impl Clients {
             }
             pause(&mut rng, 1_000 * nodes).await;
         }
+    }
+
+    /// Describes the tasks of a run, for the report of a failure.
+    async fn tasks_of(&self, id: &str) -> Result<Vec<String>, TaskError> {
+        let (queue, mut found) = (Queue::new(self.router.store(), RUNS)?, Vec::new());
+        for status in [TaskStatus::Ready, TaskStatus::Running, TaskStatus::Later, TaskStatus::Dead]
+        {
+            let mut tasks = queue.list_records(status, 1_000).await?;
+            tasks.retain(|task| task.id.split('@').next() == Some(id));
+            found.extend(tasks.iter().map(|task| format!("{status:?} {task:?}")));
+        }
+        Ok(found)
     }
 
     async fn ids_in(&self, state: Option<RunState>) -> Result<Vec<String>, WorkflowError> {
