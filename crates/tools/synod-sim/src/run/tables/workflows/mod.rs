@@ -42,10 +42,12 @@ pub(super) fn start(
     rng: &mut Rng,
     nodes: u64,
 ) -> Box<Clients> {
-    let lossy = rng.bool().then(|| link::connect(tasks, node.clone(), checker.clone(), rng.fork()));
-    let open = |queue| match &lossy {
-        Some(kv) => Workflows::new(kv, queue),
-        None => Workflows::with_router(&Embedded::new(node.clone()), queue, router),
+    // Only this link offers the watches that a worker needs. With the host's router, fewer answers are lost.
+    let (kv, is_lossy) =
+        (link::connect(tasks, node.clone(), checker.clone(), rng.fork()), rng.bool());
+    let open = |queue| match is_lossy {
+        true => Workflows::new(&kv, queue),
+        false => Workflows::with_router(&kv, queue, router),
     };
     let [runs, brief] = [RUNS, BRIEF].map(|queue| open(queue).expect("the name is valid"));
     let clients = Clients { router: router.clone(), runs: runs.clone(), checker: checker.clone() };
