@@ -48,7 +48,7 @@ fn a_members_rules_apply_in_the_teams_redis_and_never_reach_the_shared_one() {
     talk(&mut ann, "GET cart:1 -> shop\nGET other -> NOPERM\nFLUSHALL -> NOPERM");
     teams.run(&["users", "alter", "ann", "--remove-role", "team:shop"]);
     talk(&mut ann, "GET cart:1 -> NOAUTH");
-    talk(&mut teams.client("ann", 0), "GET cart:1 -> NOPERM\nFLUSHDB -> NOPERM");
+    talk(&mut ann, "AUTH ann r -> OK\nGET cart:1 -> NOPERM\nFLUSHDB -> NOPERM");
     talk(
         &mut root,
         "ACL SETUSER ann +flushall -> ERR\nACL SETUSER ann reset on >new ~cart:* +get -> OK",
