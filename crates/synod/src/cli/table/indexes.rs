@@ -78,6 +78,14 @@ impl Indexes {
                         "index {name} already exists; use --if-not-exists to wait for its build"
                     )));
                 }
+                for field in
+                    fields.iter().filter(|field| field.contains('.') && !field.starts_with('/'))
+                {
+                    let pointer = field.replace('.', "/");
+                    eprintln!(
+                        "synod: {field} is taken as one name; for a nested field, write /{pointer}"
+                    );
+                }
                 build_index(&remote, &table, &name, &fields).await?;
                 format!("index {name} of table {table} is ready")
             }

@@ -47,6 +47,7 @@ fn an_index_has_the_rows_of_imports_and_counts_when_ranges_split() {
     op.insist("tables indexes create t a owner seen").is_refusal(1, "already exists");
     op.run("tables indexes create t a owner seen --if-not-exists");
     op.insist("tables scan t --index e").is_refusal(1, "does not exist");
+    has(&op.insist("tables indexes create t e address.city").err, "write /address/city");
 }
 
 #[test]
