@@ -84,19 +84,21 @@ pub struct Submission {
 pub struct TaskFailure {
     pub(crate) message: String,
     pub(crate) is_permanent: bool,
+    /// A workflow does not count it as an attempt of a step.
+    pub(crate) is_outage: bool,
 }
 
 impl TaskFailure {
     /// A failure that another attempt would repeat, such as an invalid payload. The task is dead at once.
     #[must_use]
     pub fn permanent(message: impl Into<String>) -> Self {
-        TaskFailure { message: message.into(), is_permanent: true }
+        TaskFailure { message: message.into(), is_permanent: true, is_outage: false }
     }
 }
 
 impl From<String> for TaskFailure {
     fn from(message: String) -> Self {
-        TaskFailure { message, is_permanent: false }
+        TaskFailure { message, is_permanent: false, is_outage: false }
     }
 }
 

@@ -106,6 +106,9 @@ enum Action {
     Retry {
         #[command(flatten)]
         run: RunName,
+        /// Go on even if the function now skips finished steps, such as a compensation
+        #[arg(long)]
+        force: bool,
     },
 }
 
@@ -170,8 +173,8 @@ impl Action {
                 Workflows::new(kv, &queue)?.cancel(&id).await?;
                 confirm(&format!("cancellation of run {id} requested"));
             }
-            Action::Retry { run: RunName { queue, id } } => {
-                Workflows::new(kv, &queue)?.retry(&id).await?;
+            Action::Retry { run: RunName { queue, id }, force } => {
+                Workflows::new(kv, &queue)?.call(Call::Retry { id: id.clone(), force }).await?;
                 confirm(&format!("run {id} will continue"));
             }
         }

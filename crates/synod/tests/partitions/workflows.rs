@@ -1,12 +1,13 @@
 //! Workflows through the Rust SDK, the command line and the console. The simulator covers their races.
 
 use std::future::pending;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use synod::client::{Remote, RemoteOptions};
-use synod::tables::{Scheme, Tables, Transaction};
-use synod::tasks::{Queue, TaskFailure, WorkerOptions};
+use synod::tables::{Scheme, TableError, Tables, Transaction};
+use synod::tasks::{NewTask, Queue, TaskFailure, WorkerOptions};
 use synod::workflows::{Definitions, Retries, Run, RunError, RunState, WorkflowError, Workflows};
 use synod_testkit::cluster::Cluster;
 use synod_testkit::web_client::WebClient;
@@ -14,6 +15,9 @@ use synod_testkit::{TIMEOUT, refused, succeed, synod};
 use tokio::runtime::Builder;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
+
+/// The error of a task whose worker has crashed.
+const LOST: &str = "its worker was lost";
 
 struct Node {
     cluster: Cluster,
@@ -133,7 +137,7 @@ fn definitions() -> Definitions {
 #[tokio::test]
 async fn runs_get_signals_timeouts_cancellations_and_the_outcomes_of_their_children() {
     let node = Node::start().await;
-    let task = node.runs.start_task("confirm", "early", &()).unwrap();
+    let task = node.runs.start_task("confirm", "early", &()).await.unwrap();
     node.remote.commit_transaction(Transaction::default().enqueue("q", task)).await.unwrap();
     assert_eq!(node.runs.describe("early").await.unwrap().info.state, RunState::Running);
     assert_eq!(node.runs.signal_once("early", "yes", "s", &7).await, Ok(true));
@@ -229,12 +233,92 @@ async fn a_run_whose_task_is_dead_fails_and_one_whose_task_is_gone_gets_another(
     node.runs.start("confirm", "robbed", &0).await.unwrap();
     let taken = queue.take(60).await.unwrap().unwrap();
     assert!(queue.end(&taken.task.id, taken.lease, Ok(())).await.unwrap());
-    node.run("tasks submit q unknown --id dead --attempts 1");
+    let task = NewTask { id: Some("dead".into()), attempts: 12, ..NewTask::new("confirm") };
+    queue.submit(NewTask { backoff: Duration::ZERO, ..task }).await.unwrap();
+    let crashes = async {
+        while node.runs.describe("dead").await.unwrap().info.state != RunState::Failed {
+            match queue.take(60).await.unwrap() {
+                Some(taken) if taken.task.id == "dead" => {
+                    queue.end(&taken.task.id, taken.lease, Err(LOST.into())).await.unwrap();
+                    let error = node.runs.describe("dead").await.unwrap().info.error;
+                    assert!(error.unwrap().contains(LOST));
+                }
+                Some(taken) => drop(queue.end(&taken.task.id, taken.lease, Ok(())).await.unwrap()),
+                None => sleep(Duration::from_millis(20)).await,
+            }
+        }
+    };
+    timeout(TIMEOUT, crashes).await.unwrap();
     let _worker = node.work(definitions());
     assert_eq!(node.result("robbed").await, Ok(Value::Null));
     let Err(WorkflowError::Failed(error)) = node.result("dead").await else { panic!() };
-    assert!(error.contains("does not know the workflow unknown"), "{error}");
+    assert!(error.contains("no worker could continue"), "{error}");
     assert_eq!(queue.counts().await.unwrap().dead, 0);
+}
+
+#[tokio::test]
+async fn a_retry_goes_past_a_compensation_only_by_force() {
+    static IS_FIXED: AtomicBool = AtomicBool::new(false);
+    async fn book(mut run: Run, issues: bool) -> Result<(), RunError> {
+        add(&mut run, "hold").await?;
+        if !IS_FIXED.load(Ordering::SeqCst) {
+            add(&mut run, "release").await?;
+            return Err(RunError::Failed("typo".into()));
+        }
+        if issues { add(&mut run, "issue").await } else { Ok(()) }
+    }
+    let node = Node::start().await;
+    let _worker = node.work(Definitions::default().with("book", book));
+    for id in ["true", "false"] {
+        node.run(&format!("workflows start q {id} book {id}"));
+        node.wait_until(id, RunState::Failed).await;
+    }
+    IS_FIXED.store(true, Ordering::SeqCst);
+    for id in ["true", "false"] {
+        node.runs.retry(id).await.unwrap();
+        assert!(node.refuse(&format!("workflows wait q {id}")).contains("step \"release\""));
+    }
+    assert_eq!(node.count("issue").await, 0);
+    node.run("workflows retry q true --force");
+    assert_eq!((node.result("true").await, node.count("issue").await), (Ok(Value::Null), 1));
+}
+
+#[tokio::test]
+async fn an_outage_is_no_attempt_of_a_step() {
+    static CALLS: AtomicU32 = AtomicU32::new(0);
+    async fn read(mut run: Run, (): ()) -> Result<(), RunError> {
+        let step = run.step_with("read", Retries::new(1, Duration::ZERO), |_| async {
+            match CALLS.fetch_add(1, Ordering::SeqCst) {
+                0 => Err(TableError::NoRoom.into()),
+                1 | 2 => Err(TableError::Unavailable("no leader".into()).into()),
+                _ => Ok(()),
+            }
+        });
+        step.await
+    }
+    let node = Node::start().await;
+    let _worker = node.work(Definitions::default().with("read", read));
+    node.runs.start("read", "r", &()).await.unwrap();
+    assert_eq!(node.result("r").await, Ok(Value::Null));
+    assert_eq!(node.runs.describe("r").await.unwrap().steps[0].failures, 0);
+}
+
+#[tokio::test]
+async fn an_invalid_task_and_a_failed_child_that_nobody_joins_raise_the_alert() {
+    async fn forget(mut run: Run, (): ()) -> Result<(), RunError> {
+        run.child("a", "gated", &()).await.map(drop)
+    }
+    let node = Node::start().await;
+    assert!(node.runs.start_task("billing/ok", "r", &()).await.is_err());
+    assert!(node.runs.schedule_task("gated", &"s".repeat(110), &()).await.is_err());
+    node.runs.schedule_task("gated", "s", &()).await.unwrap();
+    node.run("tables describe q_synod-runs");
+    let _worker = node.work(definitions().with("forget", forget));
+    node.run("tasks submit q billing/ok --id bad --attempts 1");
+    node.run("workflows start q r forget");
+    node.web().wait_for("/metrics", r#"synod_workflows_failed{queue="q"} 2"#);
+    assert!(node.run("workflows list q --state failed").contains("task bad is no valid start"));
+    assert_eq!(Queue::new(&node.remote, "q").unwrap().counts().await.unwrap().dead, 0);
 }
 
 #[tokio::test]

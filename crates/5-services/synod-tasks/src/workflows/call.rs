@@ -20,6 +20,8 @@ pub enum Call {
         workflow: String,
         payload: String,
     },
+    /// Creates the table of runs before a task starts one, so that the leader watches the queue.
+    Prepare,
     Signal {
         id: String,
         name: String,
@@ -32,6 +34,7 @@ pub enum Call {
     },
     Retry {
         id: String,
+        force: bool,
     },
     Describe {
         id: String,
@@ -80,6 +83,8 @@ pub enum Action {
         payload: String,
     },
     End(Outcome),
+    /// The function has not reached this stored step, although it [must](Resumed::must_reach_steps).
+    Skip(String),
 }
 
 /// What a run waits for.
@@ -130,13 +135,19 @@ pub struct Resumed {
     pub turn: u64,
     /// Those that have ended.
     pub steps: Vec<Step>,
+    /// The function must reach all `steps` before it begins another one or succeeds.
+    pub must_reach_steps: bool,
 }
 
 impl Call {
     /// The right on the queue covers its runs.
     #[must_use]
     pub fn needs(&self, queue: &str) -> AuthQuestion {
-        let access = if self.only_reads() { Access::Read } else { Access::ReadWrite };
+        let access = match self {
+            Call::Prepare => Access::Write,
+            _ if self.only_reads() => Access::Read,
+            _ => Access::ReadWrite,
+        };
         let range = KeyRange::prefix(format!("{TASKS_PREFIX}{queue}/"));
         AuthQuestion::IsPermitted(Permission { access, range })
     }
@@ -155,11 +166,11 @@ impl Call {
                 check_value(payload)
             }
             Call::Cancel { id, .. }
-            | Call::Retry { id }
+            | Call::Retry { id, .. }
             | Call::Describe { id }
             | Call::Result { id, .. } => check_id(id),
             Call::Act { id, action, .. } => check_id(id).and_then(|()| action.check()),
-            Call::List { .. } | Call::Resume { .. } => Ok(()),
+            Call::Prepare | Call::List { .. } | Call::Resume { .. } => Ok(()),
         }
     }
 }
@@ -171,7 +182,7 @@ impl Action {
             Action::Step { name, .. } | Action::Wait { name, .. } | Action::Child { name, .. } => {
                 Some(name)
             }
-            Action::End(_) => None,
+            Action::End(_) | Action::Skip(_) => None,
         }
     }
 
@@ -185,6 +196,7 @@ impl Action {
             }
             Action::Wait { event: Event::Signal(name), .. } => check_name("a signal's name", name),
             Action::Wait { event: Event::Child(id), .. } => check_id(id),
+            Action::Skip(name) => check_name("a step's name", name),
             Action::Child { workflow, payload, .. } => {
                 check_workflow(workflow).and_then(|()| check_value(payload))
             }
@@ -222,6 +234,28 @@ impl Default for Retries {
     fn default() -> Self {
         Retries::new(5, Duration::from_secs(1))
     }
+}
+
+/// Checks a start, and returns the payload of the task that stands for it.
+pub fn start_payload(id: &str, workflow: &str, payload: &str) -> Result<String, TableError> {
+    check_start(id, workflow, payload).map(|()| format!("{workflow} {payload}"))
+}
+
+/// The ID of a schedule's run is that of the schedule, `@` and a time of 13 digits.
+pub(super) fn check_schedule_id(id: &str) -> Result<(), TableError> {
+    const MAX_BYTES: usize = MAX_ID_BYTES - 14;
+    if id.len() <= MAX_BYTES {
+        return Ok(());
+    }
+    Err(invalid(format!(
+        "the ID of a workflow's schedule must have at most {MAX_BYTES} characters"
+    )))
+}
+
+/// Whether Synod cannot serve a valid request at present.
+pub(super) fn is_outage(error: &TableError) -> bool {
+    use TableError::{NoRoom, QuotaExceeded, Unavailable, Unknown};
+    matches!(error, Unavailable(_) | Unknown(_) | NoRoom | QuotaExceeded(_))
 }
 
 pub(super) fn check_start(id: &str, workflow: &str, payload: &str) -> Result<(), TableError> {
@@ -270,6 +304,8 @@ pub(super) fn milliseconds(duration: Duration) -> u64 {
     duration.as_nanos().div_ceil(1_000_000).try_into().unwrap_or(u64::MAX)
 }
 
+/// Every SDK puts these words into the error of a task that has failed in an outage.
+pub(super) const OUTAGE: &str = "Synod could not serve the run";
 /// An ID and a name fit into one key of a row.
 const MAX_ID_BYTES: usize = 120;
 const MAX_NAME_BYTES: usize = 100;

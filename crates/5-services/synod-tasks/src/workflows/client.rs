@@ -9,13 +9,14 @@ use synod_client::ids::Uuids;
 use synod_tables::{Router, TableError, Transaction, TxnTask};
 use thiserror::Error;
 
-use super::call::{Call, Reply, check_start, invalid};
+use super::call::{Call, Reply, check_schedule_id, invalid, start_payload};
 use super::link::{Link, unexpected};
 use super::records::{RunDetails, RunPage, RunState};
-use super::rows::ATTEMPTS;
+use super::rows::TASK_ATTEMPTS;
 use super::service::MAX_LISTED_RUNS;
 use crate::queue::Queue;
 use crate::step::to_table_error;
+use crate::task::NewTask;
 
 /// The runs of one queue. Payloads and results are stored as JSON.
 ///
@@ -74,16 +75,50 @@ impl<K: Kv> Workflows<K> {
         Ok(self.call(Call::Start { id, workflow, payload }).await? != Reply::Duplicate)
     }
 
-    /// A task that starts a run, for [`Transaction::enqueue`] in this queue.
-    pub fn start_task(
+    /// Checks a start, and returns its task for [`Transaction::enqueue`] in this queue. It also makes the
+    /// cluster watch the queue for stuck runs.
+    pub async fn start_task(
         &self,
         workflow: &str,
         id: &str,
         payload: &impl Serialize,
-    ) -> Result<TxnTask> {
-        let payload = encode(payload)?;
-        check_start(id, workflow, &payload)?;
-        Ok(TxnTask::new(format!("{workflow} {payload}")).id(id).attempts(ATTEMPTS))
+    ) -> std::result::Result<TxnTask, TableError> {
+        let payload = self.prepare(workflow, id, &encode(payload)?).await?;
+        Ok(TxnTask::new(payload).id(id).attempts(TASK_ATTEMPTS))
+    }
+
+    /// Like [`start_task`](Self::start_task), for [`Queue::set_schedule`] with the name `id`.
+    pub async fn schedule_task(
+        &self,
+        workflow: &str,
+        id: &str,
+        payload: &impl Serialize,
+    ) -> std::result::Result<NewTask, TableError> {
+        self.encoded_schedule_task(workflow, id, &encode(payload)?).await
+    }
+
+    /// Like `schedule_task`, with a payload that is already encoded.
+    #[doc(hidden)]
+    pub async fn encoded_schedule_task(
+        &self,
+        workflow: &str,
+        id: &str,
+        payload: &str,
+    ) -> std::result::Result<NewTask, TableError> {
+        check_schedule_id(id)?;
+        let payload = self.prepare(workflow, id, payload).await?;
+        Ok(NewTask { attempts: TASK_ATTEMPTS, ..NewTask::new(payload) })
+    }
+
+    /// Returns the payload of the task.
+    async fn prepare(
+        &self,
+        workflow: &str,
+        id: &str,
+        payload: &str,
+    ) -> std::result::Result<String, TableError> {
+        let payload = start_payload(id, workflow, payload)?;
+        self.link.call(&Call::Prepare, &Transaction::default()).await.map(|_| payload)
     }
 
     /// Sends a signal, which the run keeps until it waits for one with this name.
@@ -117,9 +152,15 @@ impl<K: Kv> Workflows<K> {
         self.call(Call::Cancel { id: id.into(), force: true }).await.map(drop)
     }
 
-    /// Continues a failed run after its stored steps. A waiting run checks again what it waits for.
+    /// Continues a failed run after its stored steps. It fails again if its function skips one of them.
+    /// A waiting run checks again what it waits for.
     pub async fn retry(&self, id: &str) -> Result<()> {
-        self.call(Call::Retry { id: id.into() }).await.map(drop)
+        self.call(Call::Retry { id: id.into(), force: false }).await.map(drop)
+    }
+
+    /// Like [`retry`](Self::retry), and the function may skip stored steps, even those that have compensated.
+    pub async fn force_retry(&self, id: &str) -> Result<()> {
+        self.call(Call::Retry { id: id.into(), force: true }).await.map(drop)
     }
 
     /// Waits until the run has ended.

@@ -1,5 +1,6 @@
 //! [`Link`]: takes the calls of the Rust SDK to the service, in this process or on a cluster.
 
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use synod_base::Backoff;
@@ -9,7 +10,7 @@ use synod_request::auth::Identity;
 use synod_tables::{Ask, Router, TableError, Tables, Transaction, TxnScope};
 use tokio::time::{Instant, sleep};
 
-use super::call::{Call, Reply, invalid};
+use super::call::{Call, Reply, invalid, is_outage};
 use super::service::{WorkflowService, table_of};
 
 pub(super) enum Link {
@@ -23,6 +24,21 @@ pub(super) enum Link {
         queue: String,
         remote: Remote,
     },
+}
+
+type Outage = Arc<OnceLock<TableError>>;
+
+#[derive(Clone)]
+struct Watched<T>(T, Outage);
+
+impl<T: Tables> Tables for Watched<T> {
+    async fn ask(&self, ask: Ask) -> Result<synod_tables::Reply, TableError> {
+        let reply = Box::pin(self.0.ask(ask)).await;
+        if let Some(error) = reply.as_ref().err().filter(|error| is_outage(error)) {
+            self.1.get_or_init(|| error.clone());
+        }
+        reply
+    }
 }
 
 impl Link {
@@ -42,11 +58,16 @@ impl Link {
         })
     }
 
-    pub fn scope(&self) -> TxnScope {
-        match self {
-            Link::Node { service, .. } => TxnScope::new(service.router.clone()),
-            Link::Remote { remote, .. } => TxnScope::new(remote.clone()),
-        }
+    /// The scope notes its first read that meets an outage, whatever the step does with that error.
+    pub fn scope(&self) -> (TxnScope, Outage) {
+        let outage = Outage::default();
+        let scope = match self {
+            Link::Node { service, .. } => {
+                TxnScope::new(Watched(service.router.clone(), outage.clone()))
+            }
+            Link::Remote { remote, .. } => TxnScope::new(Watched(remote.clone(), outage.clone())),
+        };
+        (scope, outage)
     }
 
     /// Repeats the call while that is safe, and no node serves it.

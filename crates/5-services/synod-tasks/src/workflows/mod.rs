@@ -15,9 +15,10 @@ mod service;
 mod upkeep;
 mod worker;
 
-pub use call::{Action, Call, Event, Reply, Resumed, Retries};
+pub use call::{Action, Call, Event, Reply, Resumed, Retries, start_payload};
 pub use client::{WorkflowError, Workflows};
 pub use records::{Outcome, RunDetails, RunInfo, RunPage, RunState, Step, StepKind};
+pub use rows::TASK_ATTEMPTS;
 pub use run::{Child, Run, RunError};
 pub use service::{MAX_LISTED_RUNS, WorkflowService};
 pub use upkeep::{Health, RETENTION, workflow_queues};

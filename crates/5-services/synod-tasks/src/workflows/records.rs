@@ -1,8 +1,9 @@
 //! What is stored about a run, as JSON, and under which keys. `docs/formats/tasks.md` describes it.
 
 use serde::{Deserialize, Serialize};
+use synod_tables::TableError;
 
-use super::call::Event;
+use super::call::{Event, check_id, check_start};
 
 /// The state of a run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -32,6 +33,7 @@ pub struct RunInfo {
     /// The step in which it waits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub step: Option<String>,
+    /// Why it has failed, or why its workers have not got further.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
     /// The ID of the run that has started it.
@@ -135,6 +137,16 @@ pub(super) struct RunRecord {
     /// The number and the size of the entries of its history.
     pub entries: u32,
     pub history_bytes: u64,
+    /// The share of signals in both.
+    pub signals: u32,
+    pub signal_bytes: u64,
+    /// The function has got an error with its history at the limit, so it may compensate beyond that.
+    pub uses_reserve: bool,
+    /// It was retried without force, and has begun no step since.
+    pub must_reach_steps: bool,
+    /// A join has given its failure to its parent.
+    pub is_joined: bool,
+    pub stall: Option<Stall>,
     /// When the function last got an outcome or a turn, and so began its next step.
     pub active_ms: u64,
     /// The last step, if that has failed.
@@ -143,6 +155,37 @@ pub(super) struct RunRecord {
     pub was_canceled: bool,
     /// Some of its rows have been deleted.
     pub is_expired: bool,
+}
+
+/// The tasks of a run that have died since its function last got further.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(super) struct Stall {
+    pub since_ms: u64,
+    /// Outages do not count.
+    pub attempts: u32,
+}
+
+/// The value of a run's row in a list: whether the run needs an operator.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Concern {
+    None,
+    Failed,
+    /// A failed child is no concern while the parent with this ID may still join it.
+    Unjoined(String),
+    StalledSince(u64),
+}
+
+impl RunRecord {
+    pub fn concern(&self) -> Concern {
+        match (self.info.state, &self.info.parent) {
+            (RunState::Failed, None) => Concern::Failed,
+            (RunState::Failed, Some(parent)) if !self.is_joined => {
+                Concern::Unjoined(parent.clone())
+            }
+            _ => self.stall.map_or(Concern::None, |stall| Concern::StalledSince(stall.since_ms)),
+        }
+    }
 }
 
 impl RunState {
@@ -295,6 +338,13 @@ impl<'a> TaskPurpose<'a> {
                 let (workflow, payload) = payload.split_once(' ').unwrap_or((payload, "null"));
                 TaskPurpose::Start { workflow, payload }
             }
+        }
+    }
+
+    pub fn check(&self, task: &str) -> Result<(), TableError> {
+        match self {
+            TaskPurpose::Start { workflow, payload } => check_start(task, workflow, payload),
+            TaskPurpose::Continue { id } => check_id(id),
         }
     }
 

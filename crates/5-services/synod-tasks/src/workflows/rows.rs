@@ -65,12 +65,12 @@ impl Rows {
         self.writes.insert(key, None);
     }
 
-    /// Also moves the run to the list of its state. The value there tells whether it is a child.
+    /// Also moves the run to the list of its state.
     pub fn save(&mut self, run: &RunRecord) -> Result<(), Halt> {
-        let old_key = self.run(&run.info.id)?.map(|old| old.info.list_key());
-        if old_key != Some(run.info.list_key()) {
-            self.writes.extend(old_key.map(|key| (key, None)));
-            self.put(run.info.list_key(), &run.info.parent.is_some());
+        let old = self.run(&run.info.id)?.map(|old| (old.info.list_key(), old.concern()));
+        if old != Some((run.info.list_key(), run.concern())) {
+            self.writes.extend(old.map(|(key, _)| (key, None)));
+            self.put(run.info.list_key(), &run.concern());
         }
         self.put(run_key(&run.info.id), run);
         Ok(())
@@ -101,8 +101,10 @@ impl Rows {
         }
         for (id, delay_ms) in self.new_tasks {
             let task = TxnTask::new(TaskPurpose::CONTINUE).id(id).require_new();
-            txn =
-                txn.enqueue(queue, task.attempts(ATTEMPTS).delay(Duration::from_millis(delay_ms)));
+            txn = txn.enqueue(
+                queue,
+                task.attempts(TASK_ATTEMPTS).delay(Duration::from_millis(delay_ms)),
+            );
         }
         self.canceled_tasks.iter().fold(txn, |txn, id| txn.cancel(queue, id))
     }
@@ -125,6 +127,5 @@ pub(super) fn decode<T: DeserializeOwned>(key: &str, value: &[u8]) -> Result<T, 
         .map_err(|error| invalid(format!("the row {key:?} of a run cannot be read: {error}")))
 }
 
-/// Of the task of one turn. The pauses between them add up to over eight minutes, which outlasts a
-/// deployment in which only some workers know a workflow.
-pub(super) const ATTEMPTS: u32 = 10;
+/// A run's task has few attempts, so that its pauses stay short. The leader replaces it when it is dead.
+pub const TASK_ATTEMPTS: u32 = 3;

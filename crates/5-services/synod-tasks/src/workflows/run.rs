@@ -1,18 +1,18 @@
 //! [`Run`]: what the function of a workflow calls. It returns stored outcomes, and reports new ones.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use synod_base::Backoff;
+use synod_base::{Backoff, lock};
 use synod_tables::{TableError, Transaction, TxnScope};
 use thiserror::Error;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
-use super::call::{Action, Call, Event, Reply, Resumed, Retries, invalid, milliseconds};
+use super::call::{Action, Call, Event, Reply, Resumed, Retries, invalid, is_outage, milliseconds};
 use super::client::{encode, parse};
 use super::link::{Link, unexpected};
 use super::records::Outcome;
@@ -26,9 +26,13 @@ pub struct Run {
     turn: u64,
     stored: BTreeMap<String, Outcome>,
     used_names: BTreeSet<String>,
+    unreached: Unreached,
     /// Makes the worker drop the function, after the end of the turn or after an error.
     stop: mpsc::Sender<Option<TableError>>,
 }
+
+/// The stored steps that the function must still reach. The worker looks at them when the function succeeds.
+pub(super) type Unreached = Arc<Mutex<BTreeSet<String>>>;
 
 /// A run that another has started.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -53,10 +57,19 @@ impl Run {
     pub(super) fn new(
         link: Arc<Link>,
         resumed: Resumed,
+        unreached: Unreached,
         stop: mpsc::Sender<Option<TableError>>,
     ) -> Self {
         let stored = resumed.steps.into_iter().map(|step| (step.name, step.outcome)).collect();
-        Run { link, id: resumed.id, turn: resumed.turn, stored, used_names: BTreeSet::new(), stop }
+        Run {
+            link,
+            id: resumed.id,
+            turn: resumed.turn,
+            stored,
+            used_names: BTreeSet::new(),
+            unreached,
+            stop,
+        }
     }
 
     /// With a step's name, it makes an idempotency key for calls to other systems.
@@ -92,8 +105,13 @@ impl Run {
     {
         let (mut outcome, mut conflicts) = (self.begin(name).await, 0);
         while outcome.is_none() {
-            let scope = self.link.scope();
+            let (scope, outage) = self.link.scope();
             let result = function(scope.clone()).await.and_then(|value| Ok(encode(&value)?));
+            let failure = result.as_ref().err().filter(|failure| failure.is_outage);
+            let returned = failure.map(|failure| TableError::Unavailable(failure.message.clone()));
+            if let Some(error) = outage.get().cloned().or(returned) {
+                return self.stop(Some(error)).await;
+            }
             outcome = self.report(name, result, retries, &scope, conflicts).await;
             conflicts += 1;
         }
@@ -161,7 +179,18 @@ impl Run {
         if !self.used_names.insert(name.into()) {
             return self.stop(Some(invalid(format!("two steps have the name {name:?}")))).await;
         }
-        self.stored.remove(name)
+        let stored = self.stored.remove(name);
+        let skipped = {
+            let mut unreached = lock(&self.unreached);
+            unreached.remove(name);
+            unreached.first().filter(|_| stored.is_none()).cloned()
+        };
+        match skipped {
+            Some(name) => {
+                self.outcome_of(self.act(Action::Skip(name), &Transaction::default()).await).await
+            }
+            None => stored,
+        }
     }
 
     /// `None` after a conflict. A transaction that is refused fails the attempt.
@@ -189,9 +218,7 @@ impl Run {
                 return None;
             }
             Ok(Reply::Conflict) => "the rows that the step reads have kept changing".into(),
-            Err(error) if !matches!(error, TableError::Unavailable(_) | TableError::Unknown(_)) => {
-                error.to_string()
-            }
+            Err(error) if !is_outage(&error) => error.to_string(),
             reply => return self.outcome_of(reply).await,
         };
         self.outcome_of(self.act(step(Err(error.into())), &Transaction::default()).await).await
@@ -246,7 +273,7 @@ impl Child {
 
 impl From<TableError> for TaskFailure {
     fn from(error: TableError) -> Self {
-        error.to_string().into()
+        TaskFailure { is_outage: is_outage(&error), ..error.to_string().into() }
     }
 }
 

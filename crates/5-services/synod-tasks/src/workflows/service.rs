@@ -65,6 +65,7 @@ impl WorkflowService {
                 self.adopt(id).await?;
                 self.change(&[run_key(id)], &|rows| rules::start(rows, id, workflow, payload)).await
             }
+            Call::Prepare => self.prepare().await.map(|()| Reply::Done),
             Call::Signal { id, name, signal_id, payload } => {
                 let keys = [run_key(id), signal_key(id, signal_id)];
                 self.change_run(id, &keys, &|rows| {
@@ -75,12 +76,15 @@ impl WorkflowService {
             Call::Cancel { id, force } => {
                 self.change_run(id, &[run_key(id)], &|rows| rules::cancel(rows, id, *force)).await
             }
-            Call::Retry { id } => {
-                self.change_run(id, &[run_key(id)], &|rows| rules::retry(rows, id)).await
+            Call::Retry { id, force } => {
+                self.change_run(id, &[run_key(id)], &|rows| rules::retry(rows, id, *force)).await
             }
             Call::Describe { id } => {
                 let Some(mut run) = self.find(id).await? else { return Ok(Reply::NotFound) };
                 run.steps = self.history(id).await?;
+                if !run.info.state.has_ended() {
+                    run.info.error = self.task_error(id).await?.or(run.info.error.take());
+                }
                 Ok(Reply::Run(run))
             }
             Call::Result { id, wait_ms } => self.wait(id, Duration::from_millis(*wait_ms)).await,
@@ -159,6 +163,13 @@ impl WorkflowService {
         Err(TableError::Unavailable("the run has changed during each attempt".into()))
     }
 
+    async fn prepare(&self) -> Result<()> {
+        match Box::pin(self.router.transact(&self.table, Txn::default())).await {
+            Err(TableError::NoSuchTable(_)) => self.create().await,
+            result => result.map(drop).map_err(TableError::into_retryable),
+        }
+    }
+
     async fn create(&self) -> Result<()> {
         match self.router.create_table(&self.table, Scheme::Range(Splitting::default())).await {
             Ok(_) | Err(TableError::Exists(_)) => Ok(()),
@@ -167,8 +178,12 @@ impl WorkflowService {
     }
 
     async fn resume(&self, task: &str, payload: &str) -> Result<Reply> {
-        let id = TaskPurpose::of(task, payload).run_id(task);
-        super::call::check_id(id)?;
+        let purpose = TaskPurpose::of(task, payload);
+        if let Err(invalid) = purpose.check(task) {
+            // The leader reports the task when it is dead, but only in a queue that has a table.
+            return self.prepare().await.and(Err(invalid));
+        }
+        let id = purpose.run_id(task);
         self.change(&[run_key(id), payload_key(id)], &|rows| rules::resume(rows, task, payload))
             .await
     }
@@ -187,6 +202,21 @@ impl WorkflowService {
             TaskPurpose::Start { workflow, payload } => check_start(id, workflow, payload).is_ok(),
             TaskPurpose::Continue { .. } => false,
         }))
+    }
+
+    /// The error of the last attempt of the run's task.
+    async fn task_error(&self, id: &str) -> Result<Option<String>> {
+        let run = self.runs(&[id.into()]).await?.pop();
+        let Some(task) = run.map_or(Some(id.into()), |run| run.task) else { return Ok(None) };
+        let found = Box::pin(self.tasks.find(&task)).await.map_err(to_table_error)?;
+        Ok(found.map(|(_, task)| task.error).filter(|error| !error.is_empty()))
+    }
+
+    /// Those of these runs that exist.
+    pub(super) async fn runs(&self, ids: &[String]) -> Result<Vec<RunRecord>> {
+        let keys = BTreeSet::from_iter(ids.iter().map(|id| run_key(id)));
+        let found = self.read(&keys).await?;
+        found.iter().filter_map(|(key, value)| Some(decode(key, value.as_ref()?))).collect()
     }
 
     /// A run without its steps. Its rows exist before its first task ends, so they are read again last.

@@ -4,16 +4,18 @@
 
 use std::time::Duration;
 
-use futures_util::future::try_join_all;
+use futures_util::future::{join_all, try_join_all};
 use synod_client::{Consistency, Kv};
 use synod_request::kv::{KeyRange, RangeRequest};
 use synod_tables::{CATALOG_PREFIX, Key, Router, Scan, TableError};
 
-use super::call::{check_id, check_start, milliseconds};
-use super::records::{RunRecord, RunState, TaskPurpose, parts_prefix, run_key};
+use super::call::milliseconds;
+use super::records::{Concern, RunRecord, RunState, TaskPurpose, parts_prefix, run_key};
+use super::rows::decode;
 use super::rules;
 use super::service::{MAX_LISTED_RUNS, TABLE_SUFFIX, WorkflowService, table_of};
 use crate::inspection::TaskStatus;
+use crate::record::TaskRecord;
 use crate::step::to_table_error;
 
 type Result<T> = std::result::Result<T, TableError>;
@@ -24,13 +26,14 @@ pub const RETENTION: Duration = Duration::from_hours(7 * 24);
 /// The runs of a queue that need an operator.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Health {
-    /// Without children, whose failures their parents get.
+    /// A child counts only if its parent has ended without joining it.
     pub failed: u64,
-    /// The runs that are ready for a worker, if one of them has been for ten minutes.
+    /// The runs that are ready for a worker, if one of them has been for ten minutes, and those whose tasks
+    /// have kept failing for as long.
     pub stuck: u64,
 }
 
-/// The queues that have had a run, as this node knows them.
+/// The queues that have a table of runs, as this node knows them.
 pub async fn workflow_queues(router: &Router) -> Result<Vec<String>> {
     let range = KeyRange::prefix(CATALOG_PREFIX);
     let request = RangeRequest { range, keys_only: true, ..RangeRequest::default() };
@@ -42,24 +45,18 @@ pub async fn workflow_queues(router: &Router) -> Result<Vec<String>> {
 }
 
 impl WorkflowService {
-    /// Fails the runs whose tasks are dead. Gives those on one page a new task if theirs is gone, as after a
-    /// restore of only the table. `cursor` leads through all runs that have not ended, again and again.
+    /// Removes dead tasks, and continues or fails their runs. Gives the runs on one page a new task if
+    /// theirs is gone, as after a restore of only the table. `cursor` leads through all runs that have not
+    /// ended, again and again.
     pub async fn repair(&self, cursor: &mut Option<Key>) -> Result<()> {
         let dead = Box::pin(self.tasks.list_records(TaskStatus::Dead, MAX_DEAD_TASKS)).await;
-        for task in dead.map_err(to_table_error)? {
-            let purpose = TaskPurpose::of(&task.id, &task.payload);
-            let id = purpose.run_id(&task.id);
-            let is_of_a_run = match purpose {
-                TaskPurpose::Start { workflow, payload } => check_start(id, workflow, payload),
-                TaskPurpose::Continue { id } => check_id(id),
-            };
-            // Any other task stays dead, where the queue's page and metrics show it.
-            if is_of_a_run.is_ok() {
-                let keys = [run_key(id)];
-                self.change(&keys, &|rows| {
-                    rules::on_dead_task(rows, &task.id, &task.payload, &task.error)
-                })
-                .await?;
+        // A task that cannot be removed must not hold up the others.
+        let mut result = Ok(());
+        for tasks in dead.map_err(to_table_error)?.chunks(MAX_CONCURRENT_REPAIRS) {
+            let removals = Vec::from_iter(tasks.iter().map(|task| self.remove_dead(task)));
+            result = join_all(removals).await.into_iter().fold(result, Result::and);
+            if matches!(result, Err(TableError::Unavailable(_))) {
+                return result;
             }
         }
         let (from, to) = (RunState::Waiting.list_prefix(), RunState::Failed.list_prefix());
@@ -73,7 +70,19 @@ impl WorkflowService {
                     .await?;
             }
         }
-        Ok(())
+        result
+    }
+
+    async fn remove_dead(&self, task: &TaskRecord) -> Result<()> {
+        let purpose = TaskPurpose::of(&task.id, &task.payload);
+        let reply = match purpose.check(&task.id).map_err(|error| error.to_string()) {
+            Ok(()) => {
+                let keys = [run_key(purpose.run_id(&task.id))];
+                self.change(&keys, &|rows| rules::on_dead_task(rows, task)).await
+            }
+            Err(why) => self.change(&[], &|rows| rules::on_invalid_task(rows, task, &why)).await,
+        };
+        reply.map(drop)
     }
 
     /// Deletes some of the runs that ended before this time had passed. Returns how many it has found.
@@ -90,21 +99,45 @@ impl WorkflowService {
         Ok(count)
     }
 
-    /// It looks at the latest 10,000 failures.
+    /// It looks at the latest 10,000 failed runs, and the latest 1,000 running ones.
     pub async fn health(&self) -> Result<Health> {
-        let mut scan = Scan::default().prefix(&RunState::Failed.list_prefix()).reverse();
-        let mut health = Health::default();
-        for _ in 0..MAX_FAILURE_PAGES {
+        let mut concerns = self.concerns(RunState::Failed, MAX_FAILURE_PAGES).await?;
+        concerns.extend(self.concerns(RunState::Running, 1).await?);
+        let stuck_ms = self.router.clock().now_ms().saturating_sub(milliseconds(STUCK_AFTER));
+        let (mut health, mut parents) = (Health::default(), Vec::new());
+        for concern in concerns {
+            match concern {
+                Concern::None => {}
+                Concern::Failed => health.failed += 1,
+                Concern::Unjoined(parent) => parents.push(parent),
+                Concern::StalledSince(since_ms) => health.stuck += u64::from(since_ms <= stuck_ms),
+            }
+        }
+        for parents in parents.chunks(MAX_LISTED_RUNS as usize) {
+            let mut open = self.runs(parents).await?;
+            open.retain(|parent| !parent.info.state.has_ended());
+            let ended = parents.iter().filter(|id| open.iter().all(|run| run.info.id != **id));
+            health.failed += ended.count() as u64;
+        }
+        if Box::pin(self.tasks.oldest_ready_age()).await.map_err(to_table_error)? >= STUCK_AFTER {
+            let ready = Box::pin(self.tasks.counts()).await.map_err(to_table_error)?.ready;
+            health.stuck = health.stuck.max(ready);
+        }
+        Ok(health)
+    }
+
+    async fn concerns(&self, state: RunState, max_pages: usize) -> Result<Vec<Concern>> {
+        let (mut scan, mut concerns) =
+            (Scan::default().prefix(&state.list_prefix()).reverse(), Vec::new());
+        for _ in 0..max_pages {
             let page = self.page(&scan).await?;
-            health.failed +=
-                page.rows.iter().filter(|(_, is_child)| is_child != "true").count() as u64;
+            for (key, value) in &page.rows {
+                concerns.push(decode(&key.to_string(), value)?);
+            }
             let Some(next) = page.next else { break };
             scan = scan.cursor(next);
         }
-        if Box::pin(self.tasks.oldest_ready_age()).await.map_err(to_table_error)? >= STUCK_AFTER {
-            health.stuck = Box::pin(self.tasks.counts()).await.map_err(to_table_error)?.ready;
-        }
-        Ok(health)
+        Ok(concerns)
     }
 
     async fn expire_run(&self, run: &RunRecord) -> Result<()> {
@@ -117,6 +150,7 @@ impl WorkflowService {
 }
 
 const MAX_DEAD_TASKS: usize = 1_000;
+const MAX_CONCURRENT_REPAIRS: usize = 32;
 /// In one transaction.
 const MAX_DELETED_ROWS: u32 = 900;
 const MAX_FAILURE_PAGES: usize = 10;

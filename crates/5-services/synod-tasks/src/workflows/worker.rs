@@ -3,18 +3,20 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use futures_util::TryFutureExt;
 use futures_util::future::BoxFuture;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use synod_base::lock;
 use synod_client::Kv;
 use synod_tables::{TableError, Transaction};
 use tokio::sync::mpsc;
 
-use super::call::{Action, Call, Reply};
+use super::call::{Action, Call, OUTAGE, Reply};
 use super::client::{Workflows, encode, parse};
 use super::link::{Link, unexpected};
 use super::records::Outcome;
-use super::run::{Run, RunError};
+use super::run::{Run, RunError, Unreached};
 use crate::queue::TaskError;
 use crate::task::{Task, TaskFailure};
 use crate::worker::WorkerOptions;
@@ -66,7 +68,7 @@ impl std::fmt::Debug for Definitions {
 
 impl<K: Kv> Workflows<K> {
     /// Continues runs until `stop` completes, as [`Queue::work`](crate::Queue::work) does. A run of an
-    /// unknown workflow is left to other workers. A panic counts as a crash of the worker.
+    /// unknown workflow is left to other workers. A panic fails the attempt of the run's task.
     pub async fn work(
         &self,
         options: WorkerOptions,
@@ -74,7 +76,14 @@ impl<K: Kv> Workflows<K> {
         stop: impl Future<Output = ()>,
     ) -> Result<(), TaskError> {
         let (link, definitions) = (self.link.clone(), Arc::new(definitions));
-        let handle = move |task| take_turn(link.clone(), definitions.clone(), task);
+        let handle = move |task| {
+            take_turn(link.clone(), definitions.clone(), task).map_err(|failure| {
+                match failure.is_outage {
+                    true => TaskFailure::from(format!("{OUTAGE}: {}", failure.message)),
+                    false => failure,
+                }
+            })
+        };
         Box::pin(self.queue.work_with_failures(options, handle, stop)).await
     }
 }
@@ -94,11 +103,22 @@ async fn take_turn(
     let unknown = || format!("the worker does not know the workflow {}", resumed.workflow);
     let function = definitions.0.get(&resumed.workflow).ok_or_else(unknown)?;
     let (id, turn, payload) = (resumed.id.clone(), resumed.turn, resumed.payload.clone());
-    let end = |outcome| Call::Act { id: id.clone(), turn, action: Action::End(outcome) };
+    let unreached = Unreached::default();
+    if resumed.must_reach_steps {
+        lock(&unreached).extend(resumed.steps.iter().map(|step| step.name.clone()));
+    }
+    let end = |outcome| {
+        let action = match (outcome, lock(&unreached).pop_first()) {
+            (Outcome::Succeeded { .. }, Some(skipped)) => Action::Skip(skipped),
+            (outcome, _) => Action::End(outcome),
+        };
+        Call::Act { id: id.clone(), turn, action }
+    };
     let (stop, mut stopped) = mpsc::channel(1);
+    let run = Run::new(link.clone(), resumed, unreached.clone(), stop);
     let ended = tokio::select! {
         biased;
-        outcome = function(Run::new(link.clone(), resumed, stop), &payload) => Ok(outcome),
+        outcome = function(run, &payload) => Ok(outcome),
         Some(error) = stopped.recv() => Err(error),
     };
     let error = match ended {

@@ -12,7 +12,7 @@ mod tests;
 mod turns;
 
 pub(super) use runs::{
-    cancel, expire, on_dead_task, on_missing_task, resume, retry, signal, start,
+    cancel, expire, on_dead_task, on_invalid_task, on_missing_task, resume, retry, signal, start,
 };
 pub(super) use steps::act;
 

@@ -1,9 +1,15 @@
 //! The rules for what happens to a run from outside its function.
 
+use xxhash_rust::xxh3::xxh3_64;
+
 use super::Result;
-use crate::workflows::call::{Event, Reply, Resumed, check_id, check_start};
+use super::turns::shortened;
+use crate::completion::WORKER_LOST;
+use crate::record::TaskRecord;
+use crate::workflows::call::{Event, OUTAGE, Reply, Resumed};
 use crate::workflows::records::{
-    Outcome, RunRecord, RunState, StepKind, TaskPurpose, payload_key, run_key, signal_key, step_key,
+    Outcome, RunRecord, RunState, Stall, StepKind, TaskPurpose, payload_key, run_key, signal_key,
+    step_key,
 };
 use crate::workflows::rows::Rows;
 
@@ -30,8 +36,8 @@ pub fn resume(rows: &mut Rows, task: &str, payload: &str) -> Result<Reply> {
     if rows.run(&id)?.as_ref() != Some(&run) {
         rows.save(&run)?;
     }
-    let (workflow, turn) = (run.info.workflow, run.turn);
-    Ok(Reply::Resumed(Resumed { id, workflow, payload, turn, steps: Vec::new() }))
+    let (workflow, turn, must_reach_steps) = (run.info.workflow, run.turn, run.must_reach_steps);
+    Ok(Reply::Resumed(Resumed { id, workflow, payload, turn, steps: Vec::new(), must_reach_steps }))
 }
 
 /// A failed run keeps the signal for its retry.
@@ -53,10 +59,20 @@ pub fn signal(
     if run.inbox.len() >= MAX_INBOX {
         return Ok(refusal(&run, &format!("it has {MAX_INBOX} signals that it has not received")));
     }
+    if run.is_full() {
+        return Ok(refusal(&run, "its history is full"));
+    }
+    if run.signals >= MAX_SIGNALS || run.signal_bytes >= MAX_SIGNAL_BYTES {
+        let why =
+            format!("it takes at most {MAX_SIGNALS} signals, with {MAX_SIGNAL_BYTES} bytes in all");
+        return Ok(refusal(&run, &why));
+    }
     let mut entry = run.new_entry(name, StepKind::Signal, rows.now_ms)?;
     (entry.ended_ms, entry.outcome) =
         (Some(rows.now_ms), Outcome::Succeeded { result: payload.into() });
-    run.history_bytes += rows.put(key, &entry);
+    let size = rows.put(key, &entry);
+    (run.signals, run.signal_bytes) = (run.signals + 1, run.signal_bytes + size);
+    run.history_bytes += size;
     run.inbox.push((name.into(), signal_id.into()));
     if run.awaited == Some(Event::Signal(name.into())) {
         run.wake(rows);
@@ -86,15 +102,18 @@ pub fn cancel(rows: &mut Rows, id: &str, force: bool) -> Result<Reply> {
 }
 
 /// A step that the function has reacted to stays failed, or the function would take another path through its
-/// stored steps.
-pub fn retry(rows: &mut Rows, id: &str) -> Result<Reply> {
+/// stored steps. Changed code can do that too, which only `force` allows.
+pub fn retry(rows: &mut Rows, id: &str, force: bool) -> Result<Reply> {
     let Some(mut run) = live_run(rows, id)? else { return Ok(Reply::NotFound) };
     match run.info.state {
+        RunState::Failed if run.info.workflow == NO_WORKFLOW => {
+            return Ok(refusal(&run, "it stands for an invalid task; cancel it by force"));
+        }
         RunState::Failed => {
             if let Some(name) = run.failed_step.take() {
                 rows.delete(step_key(id, &name));
             }
-            run.info.error = None;
+            (run.info.error, run.is_joined, run.must_reach_steps) = (None, false, !force);
             run.tell_parent(rows, &Outcome::Pending)?;
         }
         RunState::Waiting => {}
@@ -104,16 +123,44 @@ pub fn retry(rows: &mut Rows, id: &str) -> Result<Reply> {
     rows.save(&run).map(|()| Reply::Done)
 }
 
-/// The run fails in place of its task, so that its parent goes on and one command retries it.
-pub fn on_dead_task(rows: &mut Rows, task: &str, payload: &str, error: &str) -> Result<Reply> {
-    if let Some(mut run) = run_of_task(rows, task, payload)? {
-        let error = format!("no worker could continue the run: {error}");
+/// Replaces the task, unless the run seems unable to get further. The run then fails in place of its task, so
+/// that its parent goes on and one command retries it.
+pub fn on_dead_task(rows: &mut Rows, task: &TaskRecord) -> Result<Reply> {
+    let Some(mut run) = run_of_task(rows, &task.id, &task.payload)? else {
+        rows.cancel(task.id.clone());
+        return Ok(Reply::Done);
+    };
+    run.cancel_task(rows);
+    let mut stall = run.stall.unwrap_or(Stall { since_ms: rows.now_ms, attempts: 0 });
+    let is_outage = task.error.contains(OUTAGE);
+    stall.attempts = stall.attempts.saturating_add(if is_outage { 0 } else { task.begun });
+    // A run that crashes its workers harms other runs, so it gets no time.
+    let is_overdue = task.error == WORKER_LOST || rows.now_ms >= stall.since_ms + MAX_STALL_MS;
+    if !is_outage && stall.attempts >= MAX_STALLED_ATTEMPTS && is_overdue {
+        let error = format!("no worker could continue the run: {}", task.error);
         // The function has not seen the error of its last step, or has not let it end the run.
         run.failed_step = None;
         run.end(rows, Outcome::Failed { error })?;
+    } else {
+        (run.stall, run.info.error) = (Some(stall), Some(shortened(&task.error)));
+        run.wake(rows);
+    }
+    rows.save(&run).map(|()| Reply::Done)
+}
+
+/// Replaces a dead task that is no valid start with a failed run, which keeps its payload.
+pub fn on_invalid_task(rows: &mut Rows, task: &TaskRecord, why: &str) -> Result<Reply> {
+    let origin = format!("{}/{}", task.id, task.due_ms);
+    let id = format!("invalid-{:016x}", xxh3_64(origin.as_bytes()));
+    if rows.run(&id)?.is_none() {
+        // The SDKs decode a run's payload as JSON.
+        let payload = serde_json::Value::from(task.payload.as_str()).to_string();
+        let mut run = RunRecord::create(rows, &id, NO_WORKFLOW, &payload);
+        let error = format!("task {} is no valid start: {why}", task.id);
+        run.end(rows, Outcome::Failed { error })?;
         rows.save(&run)?;
     }
-    rows.cancel(task.into());
+    rows.cancel(task.id.clone());
     Ok(Reply::Done)
 }
 
@@ -146,10 +193,9 @@ pub fn expire(rows: &mut Rows, seen: &RunRecord, keys: &[String], is_last: bool)
 fn run_of_task(rows: &mut Rows, task: &str, payload: &str) -> Result<Option<RunRecord>> {
     let purpose = TaskPurpose::of(task, payload);
     let id = purpose.run_id(task);
-    check_id(id)?;
+    purpose.check(task)?;
     Ok(match (rows.run(id)?, purpose) {
         (None, TaskPurpose::Start { workflow, payload }) => {
-            check_start(id, workflow, payload)?;
             let run = RunRecord::create(rows, id, workflow, payload);
             Some(RunRecord { task: Some(task.into()), ..run })
         }
@@ -167,3 +213,11 @@ fn refusal(run: &RunRecord, why: &str) -> Reply {
 
 /// Every step rewrites the inbox.
 const MAX_INBOX: usize = 100;
+/// A wait stores its signal again, so signals can fill about two thirds of the history.
+const MAX_SIGNALS: u32 = 3_000;
+const MAX_SIGNAL_BYTES: u64 = 1024 * 1024;
+const MAX_STALLED_ATTEMPTS: u32 = 12;
+/// It outlasts a deployment in which only some workers know a workflow.
+const MAX_STALL_MS: u64 = 10 * 60_000;
+/// No workflow has this name.
+const NO_WORKFLOW: &str = "(invalid)";

@@ -3,10 +3,10 @@
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::Result;
-use super::turns::shortened;
+use super::turns::{full_history, shortened};
 use crate::workflows::call::{Action, Event, Reply, Retries, invalid};
 use crate::workflows::records::{
-    Outcome, RunRecord, Step, StepKind, child_key, signal_key, step_key,
+    Outcome, RunRecord, RunState, Step, StepKind, child_key, signal_key, step_key,
 };
 use crate::workflows::rows::Rows;
 
@@ -24,8 +24,16 @@ pub fn act(rows: &mut Rows, id: &str, turn: u64, action: &Action) -> Result<Repl
             run.end(rows, outcome.clone())?;
             return rows.save(&run).map(|()| Reply::Suspended);
         }
+        Action::Skip(name) => {
+            let error = format!(
+                "the retry has skipped the finished step {name:?}, which may have undone earlier steps; \
+                 start a new run, or go on anyway with `synod workflows retry --force`"
+            );
+            run.end(rows, Outcome::Failed { error })?;
+            return rows.save(&run).map(|()| Reply::Suspended);
+        }
     };
-    let key = step_key(id, name);
+    let (key, has_room) = (step_key(id, name), !run.is_full() || run.uses_reserve);
     let (mut step, is_new) = match rows.get::<Step>(&key)? {
         Some(step) if step.outcome != Outcome::Pending => return Ok(Reply::Stored(step.outcome)),
         Some(step) if step.kind == kind => (step, false),
@@ -33,6 +41,11 @@ pub fn act(rows: &mut Rows, id: &str, turn: u64, action: &Action) -> Result<Repl
     };
     let mut awaited = None;
     step.outcome = match action {
+        // The refusal discards the step's transaction. The worker then reports it as the step's error.
+        Action::Step { result: Ok(_), .. } if is_new && !has_room => {
+            return Err(invalid(full_history()).into());
+        }
+        _ if is_new && !has_room => Outcome::Failed { error: full_history() },
         Action::Step { result: Ok(result), .. } => Outcome::Succeeded { result: result.clone() },
         Action::Step { result: Err(error), retries, .. } => {
             fail_attempt(&mut step, error, *retries, rows.now_ms)
@@ -47,7 +60,7 @@ pub fn act(rows: &mut Rows, id: &str, turn: u64, action: &Action) -> Result<Repl
         Action::Child { workflow, payload, .. } => {
             start_child(rows, &run, name, workflow, payload)?
         }
-        Action::End(_) => unreachable!("it has returned above"),
+        Action::End(_) | Action::Skip(_) => unreachable!("it has returned above"),
     };
     run.failed_step = matches!(step.outcome, Outcome::Failed { .. }).then(|| name.clone());
     let is_pending = step.outcome == Outcome::Pending;
@@ -58,6 +71,10 @@ pub fn act(rows: &mut Rows, id: &str, turn: u64, action: &Action) -> Result<Repl
     }
     let size = rows.put(key, &step);
     run.history_bytes += if is_pending { 0 } else { size };
+    run.uses_reserve |=
+        run.is_full() && !is_pending && !matches!(step.outcome, Outcome::Succeeded { .. });
+    run.must_reach_steps = false;
+    run.end_stall();
     rows.save(&run)?;
     Ok(if is_pending { Reply::Suspended } else { Reply::Stored(step.outcome) })
 }
@@ -73,7 +90,12 @@ fn fail_attempt(step: &mut Step, error: &str, retries: Retries, now_ms: u64) -> 
 }
 
 /// An event that has come wins over the timeout, however late the worker is.
-fn wait(rows: &Rows, run: &mut RunRecord, event: &Event, until_ms: Option<u64>) -> Result<Outcome> {
+fn wait(
+    rows: &mut Rows,
+    run: &mut RunRecord,
+    event: &Event,
+    until_ms: Option<u64>,
+) -> Result<Outcome> {
     if std::mem::take(&mut run.info.canceling) {
         return Ok(Outcome::Canceled);
     }
@@ -86,6 +108,14 @@ fn wait(rows: &Rows, run: &mut RunRecord, event: &Event, until_ms: Option<u64>) 
             // A canceled outcome would look like the cancellation of the parent.
             Some(Outcome::Canceled) => {
                 Outcome::Failed { error: format!("run {child} was canceled") }
+            }
+            Some(failure @ Outcome::Failed { .. }) => {
+                if let Some(child) =
+                    rows.run(child)?.filter(|run| run.info.state == RunState::Failed)
+                {
+                    rows.save(&RunRecord { is_joined: true, ..child })?;
+                }
+                failure
             }
             Some(outcome) => outcome,
             None => return Err(invalid(format!("run {child} is not a child of this run")).into()),

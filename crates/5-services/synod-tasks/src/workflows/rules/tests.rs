@@ -6,8 +6,12 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::{Result, act, cancel, expire, on_dead_task, resume, retry, signal, start};
-use crate::workflows::call::{Action, Event, Reply, Retries};
-use crate::workflows::records::{Outcome, RunRecord, RunState, TaskPurpose, parts_prefix, run_key};
+use crate::completion::WORKER_LOST;
+use crate::record::TaskRecord;
+use crate::workflows::call::{Action, Event, OUTAGE, Reply, Retries};
+use crate::workflows::records::{
+    Concern, Outcome, RunRecord, RunState, TaskPurpose, parts_prefix, run_key,
+};
 use crate::workflows::rows::{Halt, Rows};
 
 #[derive(Default)]
@@ -63,6 +67,20 @@ impl World {
 
     fn act(&mut self, id: &str, turn: u64, action: &Action) -> Reply {
         self.apply(|rows| act(rows, id, turn, action))
+    }
+
+    /// Lets the run's task die after three attempts, and returns the run's state.
+    fn kill_task(&mut self, id: &str, error: &str) -> RunState {
+        let task = TaskRecord {
+            id: self.run(id).task.unwrap(),
+            payload: TaskPurpose::CONTINUE.into(),
+            begun: 3,
+            error: error.into(),
+            ..TaskRecord::default()
+        };
+        self.apply(|rows| on_dead_task(rows, &task));
+        assert!(!self.tasks.contains_key(&task.id));
+        self.run(id).info.state
     }
 
     fn signal(&mut self, signal_id: &str) -> Reply {
@@ -145,14 +163,14 @@ fn a_retry_reopens_a_failed_step_unless_the_function_has_gone_on() {
     let turn = world.resume("r");
     assert_eq!(world.act("r", turn, &step("a", Err("no"), 2)), Reply::Stored(failure()));
     world.act("r", turn, &Action::End(failure()));
-    world.apply(|rows| retry(rows, "r"));
+    world.apply(|rows| retry(rows, "r", false));
     let turn = world.resume("r");
     assert_eq!(world.act("r", turn, &step("a", Ok("1"), 2)), succeeded("1"));
 
     world.act("r", turn, &step("b", Err("no"), 1));
     world.act("r", turn, &step("undo", Ok("1"), 1));
     world.act("r", turn, &Action::End(failure()));
-    world.apply(|rows| retry(rows, "r"));
+    world.apply(|rows| retry(rows, "r", false));
     let turn = world.resume("r");
     assert_eq!(world.act("r", turn, &step("b", Ok("1"), 1)), Reply::Stored(failure()));
 }
@@ -168,11 +186,52 @@ fn a_dead_task_fails_a_child_and_wakes_its_parent() {
     let join = Action::Wait { name: "j".into(), event: Event::Child(id.clone()), timeout_ms: None };
     assert_eq!(world.act("r", turn, &join), Reply::Suspended);
     assert_eq!(world.run("r").task, None);
-    let task = world.run(&id).task.unwrap();
-    world.apply(|rows| on_dead_task(rows, &task, TaskPurpose::CONTINUE, "lost"));
-    assert!(!world.tasks.contains_key(&task));
+    while world.kill_task(&id, WORKER_LOST) != RunState::Failed {}
+    assert_eq!(world.run(&id).concern(), Concern::Unjoined("r".into()));
     let turn = world.resume("r");
     assert!(matches!(world.act("r", turn, &join), Reply::Stored(Outcome::Failed { .. })));
+    assert_eq!(world.table[&world.run(&id).info.list_key()], "\"none\"");
+}
+
+#[test]
+fn only_crashes_without_progress_fail_a_run_and_outages_never_do() {
+    let (mut world, _) = World::with_run();
+    for number in 0..20 {
+        assert_eq!(world.kill_task("r", WORKER_LOST), RunState::Running);
+        assert_eq!(world.tasks[&world.run("r").task.unwrap()], 0);
+        let turn = world.resume("r");
+        world.act("r", turn, &step(&number.to_string(), Ok("1"), 1));
+    }
+    assert_eq!(world.run("r").info.error, None);
+    for _ in 0..20 {
+        assert_eq!(world.kill_task("r", OUTAGE), RunState::Running);
+        world.now_ms += 3_600_000;
+    }
+    assert_eq!(world.run("r").concern(), Concern::StalledSince(1_000));
+    let has_failed = [(); 4].map(|()| world.kill_task("r", WORKER_LOST) == RunState::Failed);
+    assert_eq!(has_failed, [false, false, false, true]);
+}
+
+#[test]
+fn a_run_that_workers_refuse_fails_after_ten_minutes() {
+    let (mut world, _) = World::with_run();
+    (0..20).for_each(|_| assert_eq!(world.kill_task("r", "unknown"), RunState::Running));
+    world.now_ms += 600_000;
+    assert_eq!(world.kill_task("r", "unknown"), RunState::Failed);
+}
+
+#[test]
+fn senders_cannot_fill_the_history() {
+    let (mut world, turn) = World::with_run();
+    let large = "1".repeat(30_000);
+    let sent = (0..100).take_while(|number| {
+        world.apply(|rows| signal(rows, "r", "go", &number.to_string(), &large)) == Reply::Done
+    });
+    assert_eq!(sent.count(), 35);
+    for number in 0..35 {
+        assert_eq!(world.act("r", turn, &receive(&number.to_string())), succeeded(&large));
+    }
+    assert_eq!(world.act("r", turn, &step("a", Ok("1"), 1)), succeeded("1"));
 }
 
 #[test]
@@ -185,7 +244,7 @@ fn an_id_is_free_only_when_all_rows_of_its_run_are_gone() {
     );
     let seen = world.run("r");
     world.apply(|rows| expire(rows, &seen, &keys[..1], false));
-    assert_eq!(world.apply(|rows| retry(rows, "r")), Reply::NotFound);
+    assert_eq!(world.apply(|rows| retry(rows, "r", false)), Reply::NotFound);
     assert_eq!(world.apply(|rows| start(rows, "r", "w", "2")), Reply::Duplicate);
     let seen = world.run("r");
     world.apply(|rows| expire(rows, &seen, &keys[1..], true));
@@ -207,6 +266,14 @@ fn the_history_and_the_inbox_are_bounded() {
             .is_ok()
     });
     assert_eq!(stored.count(), 48);
+    let refused = world.act("r", turn, &step("48", Err("refused"), 5));
+    assert!(matches!(refused, Reply::Stored(Outcome::Failed { error }) if error.contains("limit")));
+    let reserve = (0..100).take_while(|number| {
+        world
+            .try_apply(|rows| act(rows, "r", turn, &step(&format!("undo {number}"), Ok(&large), 1)))
+            .is_ok()
+    });
+    assert_eq!(reserve.count(), 4);
     world.act("r", turn, &Action::End(failure()));
     assert_eq!(world.run("r").info.state, RunState::Failed);
 }

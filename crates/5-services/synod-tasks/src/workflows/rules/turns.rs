@@ -19,6 +19,12 @@ impl RunRecord {
             inbox: Vec::new(),
             entries: 0,
             history_bytes: 0,
+            signals: 0,
+            signal_bytes: 0,
+            uses_reserve: false,
+            must_reach_steps: false,
+            is_joined: false,
+            stall: None,
             active_ms: rows.now_ms,
             failed_step: None,
             was_canceled: false,
@@ -40,6 +46,7 @@ impl RunRecord {
     }
 
     pub(super) fn end(&mut self, rows: &mut Rows, mut outcome: Outcome) -> Result<()> {
+        self.end_stall();
         let state = match &mut outcome {
             Outcome::Succeeded { result } => {
                 rows.put(result_key(&self.info.id), result);
@@ -74,6 +81,15 @@ impl RunRecord {
         Ok(())
     }
 
+    pub(super) fn end_stall(&mut self) {
+        (self.stall, self.info.error) = (None, None);
+    }
+
+    /// Whether only the reserve of its history is left.
+    pub(super) fn is_full(&self) -> bool {
+        self.entries >= MAX_ENTRIES || self.history_bytes >= MAX_HISTORY_BYTES
+    }
+
     pub(super) fn cancel_task(&mut self, rows: &mut Rows) {
         if let Some(task) = self.task.take() {
             rows.cancel(task);
@@ -92,12 +108,10 @@ impl RunRecord {
         kind: StepKind,
         started_ms: u64,
     ) -> Result<Step> {
-        if self.entries >= MAX_ENTRIES || self.history_bytes >= MAX_HISTORY_BYTES {
-            return Err(invalid(format!(
-                "the run's history has reached its limit of {MAX_ENTRIES} steps and signals, or of \
-                 {MAX_HISTORY_BYTES} bytes; let long work continue in a new run"
-            ))
-            .into());
+        if self.entries >= MAX_ENTRIES + RESERVED_ENTRIES
+            || self.history_bytes >= MAX_HISTORY_BYTES + RESERVED_BYTES
+        {
+            return Err(invalid(full_history()).into());
         }
         self.entries += 1;
         Ok(Step {
@@ -124,6 +138,13 @@ impl RunRecord {
     }
 }
 
+pub(super) fn full_history() -> String {
+    format!(
+        "the run's history has reached its limit of {MAX_ENTRIES} steps and signals, or of \
+         {MAX_HISTORY_BYTES} bytes; let long work continue in a new run"
+    )
+}
+
 pub(super) fn shortened(error: &str) -> String {
     error.chars().take(MAX_ERROR_CHARS).collect()
 }
@@ -131,6 +152,8 @@ pub(super) fn shortened(error: &str) -> String {
 const MAX_ENTRIES: u32 = 10_000;
 /// A worker gets the whole history in one response.
 const MAX_HISTORY_BYTES: u64 = 3 * 1024 * 1024;
+const RESERVED_ENTRIES: u32 = 1_000;
+const RESERVED_BYTES: u64 = 256 * 1024;
 const MAX_ERROR_CHARS: usize = 2_000;
 /// Ten years. A longer wait takes several turns.
 const MAX_DELAY_MS: u64 = 3_650 * 24 * 3_600_000;

@@ -3,6 +3,7 @@
 use axum::extract::State;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use synod_tasks::workflows::Workflows;
 use synod_tasks::{NewTask, Schedule, ScheduleOptions};
 
 use super::CoordinationApi;
@@ -19,13 +20,22 @@ pub(super) struct New {
     backoff_seconds: Option<Seconds>,
     timeout_seconds: Option<Seconds>,
     skip_overlapping: Option<bool>,
+    /// Makes each task the start of a run, whose input is `payload`.
+    workflow: Option<String>,
 }
 
 pub(super) async fn set(
     State(api): State<CoordinationApi>,
     ApiRequest(call, new): ApiRequest<New>,
 ) -> Answer {
-    let usual = NewTask::new(new.payload.0);
+    let usual = match &new.workflow {
+        Some(workflow) => {
+            let runs = Workflows::with_router(&call.kv, call.name(), &api.tables)
+                .map_err(ApiError::invalid)?;
+            Box::pin(runs.encoded_schedule_task(workflow, call.id(), &new.payload.0)).await?
+        }
+        None => NewTask::new(new.payload.0),
+    };
     let task = NewTask {
         priority: new.priority.unwrap_or(usual.priority),
         attempts: new.attempts.unwrap_or(usual.attempts),

@@ -122,8 +122,9 @@ impl Collector for Upkeep {
     }
 }
 
-const FAILED_HELP: &str = "Runs that have failed, except children.";
-const STUCK_HELP: &str = "Runs that need a worker, if one has waited for ten minutes.";
+const FAILED_HELP: &str =
+    "Runs that have failed, except children that a parent has joined or may join.";
+const STUCK_HELP: &str = "Runs that no worker has continued for ten minutes.";
 const RULE_ADDED_KEY: &str = "synod/workflows/alert-rule-added";
 const LOOP_NAME: &str = "workflow-upkeep";
 /// For one queue in one pass.

@@ -1,6 +1,6 @@
 //! The HTTP handler for transactions. A table in the path or in the body is the default for all steps.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::Deserialize;
@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use synod_tables::{
     Ask, Expect, FailedStep, Key, Scan, Tables, Transaction, Txn, TxnFinish, TxnRecord, TxnTask,
 };
+use synod_tasks::workflows::{self, TASK_ATTEMPTS};
 
 use super::encoding::JsonKey;
 use super::{Answer, ApiError, ParsedRequest};
@@ -102,6 +103,8 @@ struct Enqueue {
     timeout_seconds: Option<Seconds>,
     #[serde(default)]
     require_new: bool,
+    /// Makes the task the start of a run, whose input is `payload`.
+    workflow: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -129,6 +132,7 @@ pub(super) async fn transact(ParsedRequest(call, mut body): ParsedRequest<Body>)
         Vec::from_iter((0..body.write.len()).filter(|at| body.write[*at].add.is_some()));
     let has_request_id = body.request_id.is_some() || body.retry_id.is_some();
     let (table, has_cancellations) = (body.table.clone(), !body.cancel.is_empty());
+    body.prepare_starts(&call).await?;
     let mut txn = body.into_transaction(call.trace.as_ref())?;
     let has_rows = txn.read_tables().chain(txn.written_tables()).next().is_some();
     if let Some(table) = table.filter(|_| !has_rows) {
@@ -168,6 +172,23 @@ pub(super) async fn transact(ParsedRequest(call, mut body): ParsedRequest<Body>)
 }
 
 impl Body {
+    /// Checks the starts of runs, turns them into plain tasks, and creates their tables of runs.
+    pub(super) async fn prepare_starts(&mut self, call: &super::Call) -> Result<(), ApiError> {
+        let mut queues = BTreeSet::new();
+        for task in &mut self.enqueue {
+            let Some(workflow) = task.workflow.take() else { continue };
+            let id = task.id.as_deref().unwrap_or_default();
+            task.payload.0 = workflows::start_payload(id, &workflow, &task.payload.0)?;
+            task.attempts.get_or_insert(TASK_ATTEMPTS);
+            queues.insert(task.queue.clone());
+        }
+        let (prepare, no_effects) = (workflows::Call::Prepare, Transaction::default());
+        for queue in queues {
+            call.api.call_workflows(call.who.as_ref(), &queue, &prepare, &no_effects).await??;
+        }
+        Ok(())
+    }
+
     pub(super) fn into_transaction(
         self,
         trace: Option<&Traceparent>,
@@ -263,6 +284,7 @@ impl Body {
             id,
             timeout_seconds,
             require_new,
+            workflow: _,
         } in self.enqueue
         {
             let delay =

@@ -57,7 +57,7 @@ pub(super) struct Signal {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Cancel {
+pub(super) struct Force {
     #[serde(default)]
     force: bool,
 }
@@ -107,6 +107,7 @@ pub(super) struct End {
     error: Option<String>,
     #[serde(default)]
     canceled: bool,
+    skipped: Option<String>,
 }
 
 pub(super) async fn list(RunRequest(target, _): RunRequest) -> Answer {
@@ -139,12 +140,12 @@ pub(super) async fn signal(RunRequest(target, body): RunRequest<Signal>) -> Answ
     target.call(Call::Signal { id: target.id(), name, signal_id, payload }).await
 }
 
-pub(super) async fn cancel(RunRequest(target, body): RunRequest<Cancel>) -> Answer {
+pub(super) async fn cancel(RunRequest(target, body): RunRequest<Force>) -> Answer {
     target.call(Call::Cancel { id: target.id(), force: body.force }).await
 }
 
-pub(super) async fn retry(RunRequest(target, _): RunRequest) -> Answer {
-    target.call(Call::Retry { id: target.id() }).await
+pub(super) async fn retry(RunRequest(target, body): RunRequest<Force>) -> Answer {
+    target.call(Call::Retry { id: target.id(), force: body.force }).await
 }
 
 pub(super) async fn resume(RunRequest(target, body): RunRequest<Resume>) -> Answer {
@@ -158,8 +159,9 @@ pub(super) async fn step(RunRequest(target, body): RunRequest<Step>) -> Answer {
         _ => return Err(ApiError::invalid("give either `result` or `error`")),
     };
     let retries = Retries::default().with(body.attempts, body.backoff_seconds.map(|pause| pause.0));
-    let effects =
-        body.transaction.unwrap_or_default().into_transaction(target.caller.trace.as_ref())?;
+    let mut transaction = body.transaction.unwrap_or_default();
+    transaction.prepare_starts(&target.caller).await?;
+    let effects = transaction.into_transaction(target.caller.trace.as_ref())?;
     let action = Action::Step { name: body.name, result, retries };
     target.call_with(Call::Act { id: target.id(), turn: body.turn, action }, effects).await
 }
@@ -181,13 +183,18 @@ pub(super) async fn child(RunRequest(target, body): RunRequest<Child>) -> Answer
 }
 
 pub(super) async fn end(RunRequest(target, body): RunRequest<End>) -> Answer {
-    let outcome = match (body.result, body.error, body.canceled) {
-        (result, None, false) => Outcome::Succeeded { result: text_of(result) },
-        (None, Some(error), false) => Outcome::Failed { error },
-        (None, None, true) => Outcome::Canceled,
-        _ => return Err(ApiError::invalid("give only one of `result`, `error` and `canceled`")),
+    let action = match (body.result, body.error, body.canceled, body.skipped) {
+        (result, None, false, None) => Action::End(Outcome::Succeeded { result: text_of(result) }),
+        (None, Some(error), false, None) => Action::End(Outcome::Failed { error }),
+        (None, None, true, None) => Action::End(Outcome::Canceled),
+        (None, None, false, Some(name)) => Action::Skip(name),
+        _ => {
+            return Err(ApiError::invalid(
+                "give only one of `result`, `error`, `canceled` and `skipped`",
+            ));
+        }
     };
-    target.act(body.turn, Action::End(outcome)).await
+    target.act(body.turn, action).await
 }
 
 impl<B: DeserializeOwned + Send> FromRequest<Arc<TableApi>> for RunRequest<B> {
