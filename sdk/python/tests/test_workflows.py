@@ -148,3 +148,105 @@ def test_steps_that_conflict_read_again_and_a_schedule_starts_runs_in_asyncio(en
             await worker
 
     asyncio.run(main())
+
+
+def test_a_retry_goes_past_a_compensation_only_by_force(client: Client) -> None:
+    issued, is_fixed = [], False
+
+    def book(run: Run, issues: bool) -> None:
+        run.step("hold", lambda _: None)
+        if not is_fixed:
+            run.step("release", lambda _: None)
+            raise NameError("typo")
+        if issues:
+            run.step("issue", lambda _: issued.append(run.id))
+
+    runs = client.workflows("retries")
+    with working(runs, book=book):
+        for id in "ab":
+            runs.start("book", id, id == "a")
+        eventually(lambda: len(runs.runs("failed")) == 2)
+        is_fixed = True
+        for id in "ab":
+            runs.retry(id)
+            with pytest.raises(synod.RunFailed, match='skipped the finished step "release"'):
+                runs.result(id, timeout=PATIENCE)
+        assert not issued
+        runs.retry("a", force=True)
+        runs.result("a", timeout=PATIENCE)
+    assert issued == ["a"]
+
+
+def test_an_invalid_start_is_refused_before_anything_changes(client: Client) -> None:
+    table, runs = client.table("starts"), client.workflows("starts")
+    table.create()
+    for start in [
+        ("starts", "w", "r", "x" * 70_000),
+        ("starts", "w", "r" * 125, None),
+        ("starts", "billing/ok", "r", None),
+        ("my.q", "w", "r", None),
+    ]:
+        with pytest.raises(synod.Invalid):
+            client.commit(Transaction().put("starts", "k", 1).start(*start))
+        with pytest.raises(synod.Invalid):
+            client.workflows(start[0]).set_schedule(start[2], "@daily", start[1], start[3])
+    assert (table.get("k"), client.queue("starts").schedules()) == (None, [])
+
+    def parent(run: Run, _: None) -> None:
+        run.step("start", lambda txn: txn.start("starts", "billing/ok", "child"), attempts=1)
+
+    client.commit(Transaction().start("starts", "parent", "r"))
+    assert client.table("starts_synod-runs").get("absent") is None
+    with working(runs, parent=parent), pytest.raises(synod.RunFailed, match="a workflow's name"):
+        runs.result("r", timeout=PATIENCE)
+
+
+def test_an_outage_is_no_attempt_of_a_step(client: Client, endpoints: list[str]) -> None:
+    refusals = [(507, b'{"error": "full", "code": "no_room", "happened": "no"}')] * 3
+
+    def read(txn: Scope) -> Any:
+        try:
+            return txn.get("outages", "k")
+        except synod.Error:
+            return "hidden"
+
+    client.table("outages").create()
+    client.table("outages").put("k", 1)
+    runs = client.workflows("outages")
+    runs.start("read", "r")
+    with (
+        lossy_proxy(
+            endpoints[0], lambda url, _: refusals.pop() if refusals and "/tables/" in url else None
+        ) as proxy,
+        Client(proxy) as lossy,
+        working(lossy.workflows("outages"), read=lambda run, _: run.step("read", read, attempts=1)),
+    ):
+        eventually(lambda: "Synod could not serve the run" in (runs.get("r").error or ""))
+        assert runs.result("r", timeout=PATIENCE) == 1
+    assert (runs.get("r").steps[0].failures, runs.get("r").error) == (0, None)
+
+
+def test_a_run_waits_in_a_task_group_and_a_timeout_around_a_step_fails_it(endpoints: list[str]) -> None:
+    async def grouped(run: synod.aio.Run, _: None) -> int:
+        async with asyncio.TaskGroup() as group:
+            group.create_task(run.sleep("pause", 0.05))
+        return 1
+
+    async def impatient(run: synod.aio.Run, _: None) -> None:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(0.01):
+                await run.step("slow", lambda _: asyncio.sleep(PATIENCE))
+
+    async def main() -> None:
+        async with synod.aio.Client(endpoints) as client, asyncio.timeout(PATIENCE):
+            runs, stop = client.workflows("groups"), asyncio.Event()
+            worker = asyncio.create_task(runs.work({"grouped": grouped, "impatient": impatient}, stop=stop))
+            for name in "grouped", "impatient":
+                await runs.start(name, name)
+            assert await runs.result("grouped") == 1
+            with pytest.raises(synod.RunFailed, match="inside the step's function"):
+                await runs.result("impatient")
+            stop.set()
+            await worker
+
+    asyncio.run(main())

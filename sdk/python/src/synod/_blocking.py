@@ -17,7 +17,7 @@ from ._errors import ChannelClosed, LeaseLost
 from ._loop import T, background_loop, blocking, run
 from ._transaction import TaskOptions, _Effects
 from .aio._indexes import IndexScan, IndexScanOptions, IndexValue
-from .aio._run import Interrupted, Raised, StepOptions, value_of
+from .aio._run import Raised, StepOptions, is_interruption, value_of
 from .aio._scan import Scan, ScanOptions
 from .aio._scope import Runs
 from .aio._services import Instance, Registration
@@ -382,5 +382,7 @@ def _result_of(function: Callable[..., object], *arguments: object) -> object:
         return function(*arguments)
     except Exception as error:  # noqa: BLE001
         return Raised(error)
-    except Interrupted:
+    except BaseException as error:
+        if not is_interruption(error):
+            raise
         return None  # The run knows why, and reports no result.

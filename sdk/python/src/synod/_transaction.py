@@ -10,16 +10,6 @@ from ._encoding import Fields, Key, decode, encode, encode_key, given, to_json
 if TYPE_CHECKING:
     from .aio._worker import Task
 
-# Of the task that starts a run. They outlast a deployment in which only some workers know its workflow.
-RUN_ATTEMPTS = 10
-
-
-def start_payload(workflow: str, payload: object) -> bytes:
-    """The payload of a task that starts a run."""
-    if " " in workflow:
-        raise ValueError("a workflow's name cannot have a space")
-    return f"{workflow} {to_json(payload)}".encode()
-
 
 class AttemptOptions(TypedDict, total=False):
     priority: int  # Lower runs first. The default is 5.
@@ -142,7 +132,7 @@ class _Effects:
 
     def start(self, queue: str, workflow: str, id: str, payload: object = None) -> Self:
         """Starts a run of a workflow, unless one with this ID exists."""
-        return self.enqueue(queue, start_payload(workflow, payload), id=id, attempts=RUN_ATTEMPTS)
+        return self._step("enqueue", queue=queue, id=id, workflow=workflow, payload=to_json(payload))
 
     def cancel(self, queue: str, id: str) -> Self:
         """Removes a task, also a running one, and frees its ID. It ignores an absent or succeeded task.

@@ -4,7 +4,8 @@ import asyncio
 import json
 import random
 import traceback
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
 from typing import Any, NoReturn, Self, TypedDict, Unpack
 
 from .._encoding import Fields, given, path, to_json
@@ -16,6 +17,7 @@ from .._errors import (
     RunCanceled,
     RunFailed,
     StepFailed,
+    Unavailable,
     is_transient,
 )
 from .._transaction import _Effects
@@ -51,6 +53,7 @@ class Run:
         self._used_names: set[str] = set()
         self._is_busy = self._is_interrupted = False
         self._error: Error | None = None
+        self._skipped: str | None = None
 
     async def step(
         self, name: str, function: Callable[[Scope], Awaitable[object]], **options: Unpack[StepOptions]
@@ -61,13 +64,15 @@ class Run:
         least once. After the last attempt, or after a `PermanentFailure`, this raises `StepFailed`.
         """
         outcome, conflicts = self._begin(name), 0
-        while outcome is None:
-            scope, result = Scope(self._transport), None
-            try:
-                result = await function(scope)
-            except Exception as error:  # noqa: BLE001
-                result = Raised(error)
-            outcome, conflicts = await self._report(name, scope, result, options, conflicts), conflicts + 1
+        with self._refusing_cancellation(name):
+            while outcome is None:
+                scope, result = Scope(self._transport), None
+                try:
+                    result = await function(scope)
+                except Exception as error:  # noqa: BLE001
+                    result = Raised(error)
+                outcome = await self._report(name, scope, result, options, conflicts)
+                conflicts += 1
         return value_of(name, outcome)
 
     async def sleep(self, name: str, seconds: float) -> None:
@@ -96,25 +101,31 @@ class Run:
     @classmethod
     async def _resume(cls, transport: Transport, task: Task) -> Self | None:
         url, body = path("workflows", task.queue, task.id, "resume"), {"payload": task.raw.decode()}
-        resumed = await transport.call(Effect.IDEMPOTENT, "POST", url, body)
+        with _marking_outage():
+            resumed = await transport.call(Effect.IDEMPOTENT, "POST", url, body)
         return cls(transport, task, resumed["run"]) if "run" in resumed else None
 
     async def _end(self, result: object) -> None:
         """Reports what the function has returned or `Raised`, unless it was interrupted before."""
-        if not self._is_interrupted:
+        if self._skipped or not self._is_interrupted:
             try:
                 await self._call("end", **self._ending(result))
             except Error as error:
                 self._error = error
-        if isinstance(self._error, Invalid):  # Another attempt would be refused too.
-            await self._call("end", error=str(self._error))
-        elif self._error:
-            raise self._error
+        with _marking_outage():
+            if isinstance(self._error, Invalid):  # Another attempt would be refused too.
+                await self._call("end", error=str(self._error))
+            elif self._error:
+                raise self._error
 
     def _ending(self, result: object) -> Fields:
         result = _encoded(result)
+        if self._skipped:
+            return {"skipped": self._skipped}
         if not isinstance(result, Raised):
-            return {"result": result}
+            return {"skipped": name} if (name := self._unreached()) else {"result": result}
+        while isinstance(result.error, ExceptionGroup) and len(result.error.exceptions) == 1:
+            result = Raised(result.error.exceptions[0])
         if isinstance(result.error, RunCanceled):
             return {"canceled": True}
         log.error("run %s failed", self.id, exc_info=result.error)
@@ -134,10 +145,29 @@ class Run:
             self._interrupt(Invalid(f"two steps have the name {name!r}", "invalid"))
         self._used_names.add(name)
         self._is_busy = name not in self._stored
-        return self._stored.get(name)
+        if self._is_busy and (skipped := self._unreached()):
+            self._skipped = skipped
+            self._interrupt(None)
+        return self._stored.pop(name, None)
+
+    def _unreached(self) -> str | None:
+        """A stored step that the function must still reach."""
+        return next(iter(self._stored), None) if self._resumed["must_reach_steps"] else None
+
+    @contextmanager
+    def _refusing_cancellation(self, name: str) -> Iterator[None]:
+        """A canceled step has no stored outcome, so a replay could take another path."""
+        try:
+            yield
+        except asyncio.CancelledError:
+            if not self._is_interrupted:
+                why = f"asyncio has canceled step {name!r}; put a timeout inside the step's function"
+                self._is_interrupted, self._error = True, Invalid(why, "invalid")
+            raise
 
     async def _once(self, action: str, name: str, **fields: object) -> Any:
-        return value_of(name, self._begin(name) or await self._outcome(action, name=name, **fields))
+        with self._refusing_cancellation(name):
+            return value_of(name, self._begin(name) or await self._outcome(action, name=name, **fields))
 
     async def _report(
         self, name: str, scope: Scope, result: object, options: StepOptions, conflicts: int
@@ -145,6 +175,10 @@ class Run:
         """Returns `None` after a conflict. A transaction that is refused fails the attempt."""
         if self._is_interrupted:
             raise Interrupted
+        if scope._outage:
+            self._interrupt(scope._outage)
+        if isinstance(result, Raised) and isinstance(result.error, Error) and is_transient(result.error):
+            self._interrupt(result.error)
         result, fields = _encoded(result), {"name": name, **options}
         if isinstance(result, Raised):
             log.warning("step %s of run %s failed", name, self.id, exc_info=result.error)
@@ -204,6 +238,24 @@ class Raised:
 
     def __str__(self) -> str:
         return f"{type(self.error).__name__}: {self.error}"
+
+
+def is_interruption(error: BaseException) -> bool:
+    """A task group wraps the exception in a group."""
+    if isinstance(error, BaseExceptionGroup):
+        return error.subgroup(Interrupted) is not None
+    return isinstance(error, Interrupted)
+
+
+@contextmanager
+def _marking_outage() -> Iterator[None]:
+    """The node does not count an attempt of a task whose error has these words."""
+    try:
+        yield
+    except Error as error:
+        if is_transient(error):
+            raise Unavailable(f"Synod could not serve the run: {error}", error.code, error.status) from None
+        raise
 
 
 def value_of(name: str, outcome: Fields) -> Any:

@@ -3,10 +3,12 @@
 import asyncio
 import random
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any, Unpack
 
 from .._encoding import Fields, Key, decode, path, to_bytes
-from .._errors import ConditionFailed, Invalid
+from .._errors import ConditionFailed, Error, Invalid, is_transient
 from .._transaction import Transaction, _Effects
 from ._scan import Scan, ScanOptions
 from ._tables import Table, commit
@@ -24,6 +26,7 @@ class Scope(_Effects):
         self._transport = transport
         self._read: dict[tuple[str, str], bytes | None] = {}
         self._scans: list[Fields] = []
+        self._outage: Error | None = None
 
     async def get(self, table: str, key: Key, default: object = None, *, raw: bool = False) -> Any:
         """Sees this run's own writes, and otherwise the same value each time."""
@@ -51,7 +54,8 @@ class Scope(_Effects):
         scan = Scan(self._transport, path("tables", table), start, end, options)
         found: list[tuple[str, bytes]] = []
         while scan.rows_left:
-            found += await scan.next_page(raw=True)
+            with self._noting_outage():
+                found += await scan.next_page(raw=True)
             if len(found) >= MAX_TRANSACTION_STEPS:
                 raise Invalid(
                     f"a scan in a transaction must find fewer than {MAX_TRANSACTION_STEPS} rows", "invalid"
@@ -85,8 +89,19 @@ class Scope(_Effects):
             if write["table"] == table and str(write.get("put", write.get("delete"))) == key:
                 return to_bytes(write["value"]) if "put" in write else None
         if (table, key) not in self._read:
-            self._read.setdefault((table, key), await Table(self._transport, table).get(key, raw=True))
+            with self._noting_outage():
+                self._read.setdefault((table, key), await Table(self._transport, table).get(key, raw=True))
         return self._read[table, key]
+
+    @contextmanager
+    def _noting_outage(self) -> Iterator[None]:
+        """A workflow must learn of an outage, whatever its step does with the exception."""
+        try:
+            yield
+        except Error as error:
+            if is_transient(error):
+                self._outage = error
+            raise
 
 
 class Runs:

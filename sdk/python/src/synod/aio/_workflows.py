@@ -10,9 +10,8 @@ from urllib.parse import urlencode
 
 from .._encoding import Fields, given, path, to_json
 from .._errors import RunCanceled, RunFailed
-from .._transaction import RUN_ATTEMPTS, start_payload
 from ._queues import Queue
-from ._run import Interrupted, Raised, Run
+from ._run import Raised, Run, is_interruption
 from ._transport import Effect, Transport, polls
 from ._worker import Task
 
@@ -56,7 +55,7 @@ class Workflows:
 
     def __init__(self, transport: Transport, queue: str) -> None:
         self._transport, self._queue = transport, Queue(transport, queue)
-        self._path = path("workflows", queue)
+        self._path, self._schedules = path("workflows", queue), path("schedules", queue)
 
     async def start(self, workflow: str, id: str, payload: object = None) -> bool:
         """Starts a run, and returns whether it is new. If one with this ID exists, nothing changes.
@@ -94,9 +93,11 @@ class Workflows:
             Effect.IDEMPOTENT, "POST", self._path + path(id, "cancel"), {"force": force}
         )
 
-    async def retry(self, id: str) -> None:
-        """Continues a failed run after its stored steps."""
-        await self._transport.call(Effect.NOT_IDEMPOTENT, "POST", self._path + path(id, "retry"))
+    async def retry(self, id: str, *, force: bool = False) -> None:
+        """Continues a failed run after its stored steps. Without `force`, skipping one fails it again."""
+        await self._transport.call(
+            Effect.NOT_IDEMPOTENT, "POST", self._path + path(id, "retry"), {"force": force}
+        )
 
     async def get(self, id: str) -> RunInfo:
         return _run_info(await self._transport.call(Effect.NONE, "GET", self._path + path(id)))
@@ -115,8 +116,8 @@ class Workflows:
         self, id: str, cron: str, workflow: str, payload: object = None, *, time_zone: str = "UTC"
     ) -> None:
         """Starts a run with the ID `id@TIME` at these times. It is one of the queue's schedules."""
-        task = start_payload(workflow, payload)
-        await self._queue.set_schedule(id, cron, task, time_zone=time_zone, attempts=RUN_ATTEMPTS)
+        body = {"cron": cron, "workflow": workflow, "payload": to_json(payload), "time_zone": time_zone}
+        await self._transport.call(Effect.IDEMPOTENT, "PUT", self._schedules + path(id), body)
 
     async def work(
         self,
@@ -135,8 +136,9 @@ class Workflows:
                     result = await function(run, json.loads(run._resumed["payload"]))
                 except Exception as error:  # noqa: BLE001
                     result = Raised(error)
-                except Interrupted:
-                    pass  # The run knows why.
+                except BaseException as error:
+                    if not is_interruption(error):  # The run knows the reason for an interruption.
+                        raise
                 await run._end(result)
 
         await self._queue.work(handle, slots=slots, ttl=ttl, stop=stop)
