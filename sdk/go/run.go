@@ -2,9 +2,13 @@ package synod
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
+	"runtime/debug"
+	"slices"
 	"time"
 )
 
@@ -42,7 +46,8 @@ type Run struct {
 	ctx       context.Context
 	workflows Workflows
 	turn      uint64
-	stored    map[string]StepInfo
+	stored    map[string]StepInfo // Those that the function has not reached yet.
+	mustReach bool
 	usedNames map[string]bool
 	isBusy    bool
 	stopped   *interruption
@@ -58,16 +63,23 @@ type Child struct {
 type interruption struct{ err error }
 
 // Work continues runs, as [Queue.Work] runs tasks. A run of an unknown workflow is left to other workers.
-// A panic counts as a crash of the worker.
+// A panic outside a step fails the attempt of the run's task.
 func (w Workflows) Work(ctx context.Context, options WorkOptions, functions map[string]Workflow) error {
-	return w.queue.Work(ctx, options, func(ctx context.Context, task Task) error {
+	return w.queue.Work(ctx, options, func(ctx context.Context, task Task) (err error) {
+		defer func() {
+			if isOutage(err) {
+				// The node does not count an attempt of a task whose error has these words.
+				err = fmt.Errorf("Synod could not serve the run: %w", err)
+			}
+		}()
 		var resumed struct {
 			Run *struct {
 				RunInfo
-				Turn uint64
+				Turn           uint64
+				MustReachSteps bool `json:"must_reach_steps"`
 			}
 		}
-		err := w.post(ctx, idempotent, task.ID, "resume", fields{"payload": task.Payload}, &resumed)
+		err = w.post(ctx, idempotent, task.ID, "resume", fields{"payload": task.Payload}, &resumed)
 		if err != nil || resumed.Run == nil {
 			return err
 		}
@@ -76,7 +88,8 @@ func (w Workflows) Work(ctx context.Context, options WorkOptions, functions map[
 			return fmt.Errorf("the worker does not know the workflow %s", resumed.Run.Workflow)
 		}
 		run := &Run{ID: resumed.Run.ID, Payload: resumed.Run.Payload, ctx: ctx, workflows: w,
-			turn: resumed.Run.Turn, stored: map[string]StepInfo{}, usedNames: map[string]bool{}}
+			turn: resumed.Run.Turn, mustReach: resumed.Run.MustReachSteps,
+			stored: map[string]StepInfo{}, usedNames: map[string]bool{}}
 		for _, step := range resumed.Run.Steps {
 			run.stored[step.Name] = step
 		}
@@ -91,15 +104,20 @@ func (w Workflows) Work(ctx context.Context, options WorkOptions, functions map[
 // Step runs a function until it succeeds, and decodes its stored result unless into is nil. What it does
 // with its scope commits with that result, exactly once. Any other effect happens at least once.
 // After the last attempt, or a [Permanent] error, it returns a [FailedError].
-// The options are [Attempts] and [Backoff].
+// A panic fails the attempt. The options are [Attempts] and [Backoff].
 func (r *Run) Step(name string, into any, function func(*Scope) (any, error), options ...TaskOption) error {
 	outcome, isStored := r.begin(name)
 	for conflicts := 0; !isStored; conflicts++ {
 		scope := &Scope{client: r.workflows.queue.client, read: map[rowName]Value{}}
-		result, failure := function(scope)
+		result, failure := r.attempt(function, scope)
+		if scope.outage != nil {
+			r.interrupt(scope.outage)
+		} else if isOutage(failure) {
+			r.interrupt(failure)
+		}
 		body := withOptions(fields{"name": name}, options)
 		if failure == nil {
-			body["result"] = encode(result)
+			body["result"] = encodeJSON(result)
 		} else {
 			scope.effects, body["error"] = Txn{}, fmt.Sprintf("%.*s", maxErrorRunes, failure)
 			if errors.As(failure, new(permanentError)) {
@@ -145,7 +163,7 @@ func (r *Run) Receive(name, signal string, timeout time.Duration, into any) erro
 // Child starts another run in this queue, which goes on whatever happens to this one.
 func (r *Run) Child(name, workflow string, payload any) (Child, error) {
 	child := Child{name: name}
-	started := r.once("child", name, fields{"workflow": workflow, "payload": encode(payload)})
+	started := r.once("child", name, fields{"workflow": workflow, "payload": encodeJSON(payload)})
 	err := started.decode("step "+name, &child.ID)
 	return child, err
 }
@@ -153,6 +171,26 @@ func (r *Run) Child(name, workflow string, payload any) (Child, error) {
 // Join waits for the result of a child. It returns a [FailedError] if that has failed or was canceled.
 func (r *Run) Join(child Child, into any) error {
 	return r.once("wait", child.name+":result", fields{"child": child.ID}).decode("run "+child.ID, into)
+}
+
+func (r *Run) attempt(function func(*Scope) (any, error), scope *Scope) (result any, failure error) {
+	defer func() {
+		if value := recover(); r.stopped != nil {
+			panic(r.stopped)
+		} else if value != nil {
+			failure = fmt.Errorf("panic: %v\n%s", value, debug.Stack())
+		}
+	}()
+	return function(scope)
+}
+
+// failIfSkipped ends a retried run whose function has not reached all stored steps.
+func (r *Run) failIfSkipped() {
+	if !r.mustReach || len(r.stored) == 0 {
+		return
+	}
+	_, err := r.post("end", fields{"skipped": slices.Min(slices.Collect(maps.Keys(r.stored)))})
+	r.interrupt(err)
 }
 
 func (r *Run) takeTurn(function Workflow) (err error) {
@@ -166,7 +204,8 @@ func (r *Run) takeTurn(function Workflow) (err error) {
 	switch {
 	case r.stopped != nil:
 	case failure == nil:
-		_, err = r.post("end", fields{"result": encode(result)})
+		r.failIfSkipped()
+		_, err = r.post("end", fields{"result": encodeJSON(result)})
 	case errors.Is(failure, ErrRunCanceled):
 		_, err = r.post("end", fields{"canceled": true})
 	default:
@@ -186,6 +225,10 @@ func (r *Run) begin(name string) (StepInfo, bool) {
 		r.interrupt(fmt.Errorf("%w: two steps have the name %q", ErrInvalid, name))
 	}
 	outcome, isStored := r.stored[name]
+	if !isStored {
+		r.failIfSkipped()
+	}
+	delete(r.stored, name)
 	r.usedNames[name], r.isBusy = true, !isStored
 	return outcome, isStored
 }
@@ -227,6 +270,9 @@ func (s StepInfo) decode(what string, into any) error {
 		if into == nil {
 			return nil
 		}
+		if data, ok := into.(*[]byte); ok {
+			return json.Unmarshal(s.Result, data)
+		}
 		return s.Result.Decode(into)
 	case "timed_out":
 		return ErrNoSignal
@@ -234,4 +280,9 @@ func (s StepInfo) decode(what string, into any) error {
 		return ErrRunCanceled
 	}
 	return &FailedError{what, s.Error}
+}
+
+// isOutage reports whether Synod could not serve a request that its caller still wanted.
+func isOutage(err error) bool {
+	return isTransient(err) && !errors.Is(err, context.Canceled)
 }

@@ -21,6 +21,7 @@ type Scope struct {
 	read    map[rowName]Value
 	scans   []fields // A condition for each scan.
 	effects Txn
+	outage  error // A workflow must learn of an outage, whatever its step does with the error.
 }
 
 type rowName struct{ table, key string }
@@ -82,7 +83,7 @@ func (s *Scope) Scan(ctx context.Context, table string, options ScanOptions) ([]
 	var rows []Row
 	for row, err := range s.client.Table(table).ScanWith(ctx, options) {
 		if err != nil {
-			return nil, err
+			return nil, s.noteOutage(err)
 		}
 		if rows = append(rows, row); len(rows) >= maxTxnSteps {
 			return nil, fmt.Errorf("%w: a scan in a transaction must find fewer than %d rows", ErrInvalid, maxTxnSteps)
@@ -150,11 +151,18 @@ func (s *Scope) value(ctx context.Context, table, key string) (Value, error) {
 	value, isKnown := s.read[rowName{table, key}]
 	if !isKnown {
 		if err := s.client.Table(table).Get(ctx, key, &value); err != nil && !hasCode(err, "no_such_row") {
-			return nil, err
+			return nil, s.noteOutage(err)
 		}
 		s.read[rowName{table, key}] = value
 	}
 	return value, nil
+}
+
+func (s *Scope) noteOutage(err error) error {
+	if isOutage(err) {
+		s.outage = err
+	}
+	return err
 }
 
 func (s *Scope) commit(ctx context.Context) (Result, error) {

@@ -3,16 +3,13 @@ package synod
 import (
 	"context"
 	"crypto/rand"
-	"fmt"
+	"encoding/json"
 	"iter"
 	"net/url"
-	"strings"
 )
 
-// They outlast a deployment in which only some workers know a run's workflow.
-const runAttempts = 10
-
-// Workflows has the runs of one queue, which should have no other tasks. Payloads and results are JSON.
+// Workflows has the runs of one queue, which should have no other tasks. Payloads and results are JSON,
+// so a []byte is stored in Base64. A [Value] is taken to be JSON already.
 type Workflows struct {
 	queue Queue
 	path  string
@@ -37,6 +34,7 @@ type StepInfo struct {
 	Failures          int
 	Result            Value
 	Error             string
+	RetriedError      string `json:"retried_error"` // The last error of an attempt that was retried.
 
 	StartedUnixMilli uint64 `json:"started_ms"`
 	EndedUnixMilli   uint64 `json:"ended_ms"`
@@ -51,14 +49,14 @@ func (c *Client) Workflows(queue string) Workflows {
 // After a lost response, the run that exists may be that of this call.
 func (w Workflows) Start(ctx context.Context, workflow, id string, payload any) (bool, error) {
 	var started struct{ Duplicate bool }
-	body := fields{"workflow": workflow, "id": id, "payload": encode(payload)}
+	body := fields{"workflow": workflow, "id": id, "payload": encodeJSON(payload)}
 	err := w.queue.client.call(ctx, request{idempotent, "POST", w.path, body}, &started)
 	return err == nil && !started.Duplicate, err
 }
 
 // Start starts a run of a workflow, unless one with this ID exists.
 func (t *Txn) Start(queue, workflow, id string, payload any) *Txn {
-	task := fields{"queue": queue, "id": id, "payload": startPayload(workflow, payload), "attempts": runAttempts}
+	task := fields{"queue": queue, "id": id, "workflow": workflow, "payload": encodeJSON(payload)}
 	return t.step("enqueue", task)
 }
 
@@ -72,7 +70,7 @@ func (s *Scope) Start(queue, workflow, id string, payload any) {
 func (w Workflows) SetSchedule(
 	ctx context.Context, id, cron, workflow string, payload any, options ...TaskOption,
 ) error {
-	body := withOptions(fields{"cron": cron, "payload": startPayload(workflow, payload), "attempts": runAttempts}, options)
+	body := withOptions(fields{"cron": cron, "workflow": workflow, "payload": encodeJSON(payload)}, options)
 	return w.queue.client.call(ctx, request{idempotent, "PUT", pathOf("schedules", w.queue.name, id), body}, nil)
 }
 
@@ -83,7 +81,7 @@ func (w Workflows) Signal(ctx context.Context, id, name string, payload any) err
 
 // SignalOnce is like [Workflows.Signal], but a run gets only one signal with this signalID.
 func (w Workflows) SignalOnce(ctx context.Context, id, name, signalID string, payload any) error {
-	return w.post(ctx, idempotent, id, "signal", fields{"name": name, "id": signalID, "payload": encode(payload)}, nil)
+	return w.post(ctx, idempotent, id, "signal", fields{"name": name, "id": signalID, "payload": encodeJSON(payload)}, nil)
 }
 
 // Result waits until the run has ended, and decodes its result unless into is nil. It returns a
@@ -110,9 +108,14 @@ func (w Workflows) ForceCancel(ctx context.Context, id string) error {
 	return w.post(ctx, idempotent, id, "cancel", fields{"force": true}, nil)
 }
 
-// Retry continues a failed run after its stored steps.
+// Retry continues a failed run after its stored steps. It fails again if its function skips one of them.
 func (w Workflows) Retry(ctx context.Context, id string) error {
 	return w.post(ctx, notIdempotent, id, "retry", nil, nil)
+}
+
+// ForceRetry is like [Workflows.Retry], and the function may skip stored steps, even a compensation.
+func (w Workflows) ForceRetry(ctx context.Context, id string) error {
+	return w.post(ctx, notIdempotent, id, "retry", fields{"force": true}, nil)
 }
 
 // Get returns a run with its steps.
@@ -154,14 +157,10 @@ func (w Workflows) post(ctx context.Context, effect effect, id, action string, b
 	return w.queue.client.call(ctx, request{effect, "POST", w.path + pathOf(id, action), body}, result)
 }
 
-// startPayload is the payload of a task that starts a run.
-func startPayload(workflow string, payload any) any {
-	encoded, err := storedBytes(encode(payload))
-	if strings.Contains(workflow, " ") {
-		err = fmt.Errorf("the workflow's name %q has a space", workflow)
+// encodeJSON is like encode, but does not store a []byte as it is.
+func encodeJSON(value any) json.Marshaler {
+	if data, ok := value.([]byte); ok {
+		return encode(&data)
 	}
-	if err != nil {
-		return unencodable{err}
-	}
-	return workflow + " " + string(encoded)
+	return encode(value)
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -118,4 +119,61 @@ func TestACanceledRunCompensatesAndMisuseFailsARun(t *testing.T) {
 			t.Errorf("%s: got the error %v", name, err)
 		}
 	}
+}
+
+func TestARetryGoesPastACompensationOnlyByForce(t *testing.T) {
+	t.Parallel()
+	client, _ := withTable(t)
+	runs := client.Workflows("retries")
+	var isFixed, isIssued atomic.Bool
+	ctx := working(t, runs, map[string]synod.Workflow{"book": func(_ context.Context, run *synod.Run) (any, error) {
+		if !isFixed.Load() {
+			err := run.Step("release", nil, func(*synod.Scope) (any, error) { return nil, nil })
+			return nil, errors.Join(err, errors.New("typo"))
+		}
+		if run.ID == "ends" {
+			return nil, nil
+		}
+		return nil, run.Step("issue", nil, func(*synod.Scope) (any, error) { return isIssued.Swap(true), nil })
+	}})
+	for _, id := range []string{"ends", "issues"} {
+		isFixed.Store(false)
+		must(runs.Start(ctx, "book", id, nil))
+		equal(t, strings.Contains(fmt.Sprint(runs.Result(ctx, id, nil)), "typo"), true)
+		isFixed.Store(true)
+		is(t, runs.Retry(ctx, id), nil)
+		equal(t, strings.Contains(fmt.Sprint(runs.Result(ctx, id, nil)), `step "release"`), true)
+	}
+	equal(t, isIssued.Load(), false)
+	is(t, errors.Join(runs.ForceRetry(ctx, "issues"), runs.Result(ctx, "issues", nil)), nil)
+	equal(t, isIssued.Load(), true)
+}
+
+func TestAPanicIsAnAttemptOfAStepAndAnOutageIsNot(t *testing.T) {
+	t.Parallel()
+	client, _ := withTable(t)
+	runs := client.Workflows("attempts")
+	var calls atomic.Int32
+	ctx := working(t, runs, map[string]synod.Workflow{"read": func(_ context.Context, run *synod.Run) (any, error) {
+		var data []byte
+		err := run.Step("read", &data, func(*synod.Scope) (any, error) {
+			switch calls.Add(1) {
+			case 1:
+				return nil, synod.ErrUnavailable
+			case 2:
+				panic("broken")
+			}
+			return []byte{0xff}, nil
+		}, synod.Attempts(2), synod.Backoff(time.Millisecond))
+		return data, err
+	}})
+	is(t, errOf(client.Commit(ctx, new(synod.Txn).Start("attempts", "billing/ok", "r", nil))), synod.ErrInvalid)
+	is(t, runs.SetSchedule(ctx, "s", "@daily", "billing/ok", nil), synod.ErrInvalid)
+	must(runs.Start(ctx, "read", "r", nil))
+	var data []byte
+	is(t, runs.Result(ctx, "r", &data), nil)
+	step := must(runs.Get(ctx, "r")).Steps[0]
+	equal(t, data, []byte{0xff})
+	equal(t, []any{step.Failures, string(step.Result)}, []any{1, `"/w=="`})
+	equal(t, strings.HasPrefix(step.RetriedError, "panic: broken"), true)
 }
