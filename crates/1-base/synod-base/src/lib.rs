@@ -27,6 +27,7 @@ pub mod request_stats;
 pub mod secret_tables;
 pub mod sort;
 pub mod teams;
+pub mod thread_times;
 pub mod time;
 pub mod units;
 pub mod utf16;

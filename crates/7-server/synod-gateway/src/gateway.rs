@@ -269,8 +269,8 @@ async fn serve(state: &Arc<State>, listeners: Listeners, stop: impl Future) -> i
     let (Listeners { http, tcp, admin, acceptor }, options) = (listeners, &state.options);
     // One thread needs no others: it accepts and serves.
     let count = if options.threads > 1 { options.threads } else { 0 };
-    let threads =
-        NetworkThreads::start(count, || Builder::new_current_thread().enable_all().build()).await?;
+    let new_runtime = || Builder::new_current_thread().enable_all().build();
+    let threads = NetworkThreads::start_named("gateway", count, new_runtime).await?;
     let slots = Arc::new(Semaphore::new(options.max_connections.min(Semaphore::MAX_PERMITS)));
     let ports = Ports { state: state.clone(), threads: threads.dispatcher(), slots, acceptor };
     let http = http.into_iter().map(|bound| ports.clone().listen(bound, PortKind::Http));

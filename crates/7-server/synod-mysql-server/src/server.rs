@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use synod_alerts::Alerts;
+use synod_base::thread_times::{ThreadKind, counted};
 use synod_client::Embedded;
 use synod_client::background::{LoopStatus, essential_thread, fail_essential};
 use synod_mysql::Router;
@@ -124,7 +125,7 @@ impl SqlServer {
     /// ports.
     async fn listen(self: Arc<Self>, bound: Bound, thread_count: usize) {
         let serve = |socket, acceptor| self.clone().serve(socket, acceptor);
-        match NetworkThreads::start(thread_count, new_runtime).await {
+        match NetworkThreads::start_named("sql", thread_count, new_runtime).await {
             Ok(threads) => self.port.listen(bound, threads.dispatcher(), serve).await,
             Err(error) => fail_essential("mysql-port", format!("cannot start threads: {error}")),
         }
@@ -233,7 +234,7 @@ impl SqlServer {
             }
             Err(error) => drop(started.send(Err(error))),
         };
-        let run = essential_thread("sql-jobs", run);
+        let run = counted(ThreadKind::Sql, essential_thread("sql-jobs", run));
         std::thread::Builder::new().name("sql-jobs".into()).stack_size(STACK_BYTES).spawn(run)?;
         handle.await.map_err(io::Error::other)?
     }

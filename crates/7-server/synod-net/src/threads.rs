@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use synod_base::thread_times::{ThreadKind, counted};
 use synod_client::background::essential_thread;
 use tokio::net::TcpStream;
 use tokio::runtime::{Builder, Handle, Runtime};
@@ -30,15 +31,17 @@ impl NetworkThreads {
         Self::start_named("network", count, new_runtime).await
     }
 
-    /// As [`NetworkThreads::start`], with another prefix of the threads' names.
+    /// As [`NetworkThreads::start`], with another prefix of the threads' names. The prefix is also
+    /// the [`ThreadKind`] for which they count.
     pub async fn start_named(
         prefix: &str,
         count: usize,
         new_runtime: fn() -> io::Result<Runtime>,
     ) -> io::Result<Self> {
         let mut all = NetworkThreads::default();
+        let kind = ThreadKind::named(prefix);
         for number in 0..count {
-            let runtime = all.spawn(format!("{prefix}-{number}"), new_runtime).await?;
+            let runtime = all.spawn(kind, format!("{prefix}-{number}"), new_runtime).await?;
             all.runtimes.push(runtime);
         }
         Ok(all)
@@ -47,12 +50,14 @@ impl NetworkThreads {
     /// Adds the thread for background tasks, which gets no connections.
     pub async fn start_background(&mut self) -> io::Result<()> {
         let new_runtime = || Builder::new_current_thread().enable_all().build();
-        self.background = Some(self.spawn("background".into(), new_runtime).await?);
+        let kind = ThreadKind::Background;
+        self.background = Some(self.spawn(kind, kind.name().into(), new_runtime).await?);
         Ok(())
     }
 
     async fn spawn(
         &mut self,
+        kind: ThreadKind,
         name: String,
         new_runtime: fn() -> io::Result<Runtime>,
     ) -> io::Result<Handle> {
@@ -65,7 +70,7 @@ impl NetworkThreads {
             }
             Err(error) => drop(started.send(Err(error))),
         };
-        let run = essential_thread("network", run);
+        let run = counted(kind, essential_thread("network", run));
         let thread = std::thread::Builder::new().name(name);
         self.threads.push(thread.stack_size(STACK_BYTES).spawn(run)?);
         self.stops.push(stop);

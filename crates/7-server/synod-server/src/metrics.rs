@@ -5,6 +5,7 @@ mod calls;
 mod etcd;
 mod format;
 mod status;
+mod threads;
 
 use std::fmt;
 use std::time::Duration;
@@ -15,6 +16,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 use synod_base::ConsensusProtocol;
+use synod_base::thread_times::ThreadTimes;
 use synod_base::version::{BUILD_METRIC, Build, CLUSTER_FORMAT_METRIC};
 use synod_net::metrics::AddMetric;
 use synod_node::{Header, Member, NodeStatus};
@@ -25,6 +27,7 @@ pub(crate) use calls::CallMetrics;
 pub(crate) use etcd::{EtcdMetrics, PeerMetrics};
 pub(crate) use format::Format;
 use status::StatusGauges;
+use threads::ThreadMetrics;
 
 /// All metrics of one server.
 pub(crate) struct Metrics {
@@ -80,7 +83,7 @@ struct RequestMetrics {
 type Labels = [(&'static str, &'static str); 1];
 
 impl Metrics {
-    /// All at zero.
+    /// All at zero. The metrics of threads are those of the node whose thread calls this.
     pub(crate) fn new() -> Self {
         let mut registry = Registry::default();
         let seconds =
@@ -122,6 +125,9 @@ impl Metrics {
         let etcd = EtcdMetrics::register(&mut registry, &leader_changes);
         let apis = ApiMetrics::default();
         registry.register_collector(Box::new(apis.clone()));
+        if let Some(times) = ThreadTimes::current() {
+            registry.register_collector(Box::new(ThreadMetrics::new(times)));
+        }
         let calls = CallMetrics::register(&mut registry, &apis.counters("etcd"));
         Metrics {
             requests,

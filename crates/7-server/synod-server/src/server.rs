@@ -8,6 +8,7 @@ use std::sync::mpsc as std_mpsc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use synod_base::thread_times::{ThreadKind, ThreadTimes};
 use synod_base::{ClusterId, NodeId};
 use synod_client::NodeHandle;
 use synod_net::auth::max_concurrent_hashes;
@@ -68,6 +69,7 @@ fn run_until_signal(
     let discovery = listeners.discovery_addresses();
     let supervisor = Supervisor::default();
     let _entered = supervisor.enter();
+    let _counted = ThreadTimes::of_process().register(ThreadKind::Loop);
     let runtime = make_runtime().map_err(ServerError::Runtime)?;
     let booted = runtime.block_on(async {
         stop_on_signals(stop).map_err(ServerError::Runtime)?;
@@ -131,6 +133,7 @@ impl Server {
         let body = move || {
             let supervisor = Supervisor::default();
             let _entered = supervisor.enter();
+            let _counted = ThreadTimes::of_embedded_node().register(ThreadKind::Loop);
             let runtime = make_runtime().map_err(ServerError::Runtime)?;
             let boot = Running::boot(options, extra, folder, listeners, supervisor, stopped);
             let ended = runtime.block_on(boot).and_then(|running| {

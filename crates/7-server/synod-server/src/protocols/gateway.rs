@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use synod_base::thread_times::{ThreadKind, counted};
 use synod_client::Embedded;
 use synod_client::background::{essential_thread, fail_essential};
 use synod_files_server::FileAccess;
@@ -49,7 +50,7 @@ fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Service> {
         runtime.block_on(gateway.run(kv, || (), stopped))
     };
     let (on_end, ended) = oneshot::channel();
-    let run = essential_thread("gateway", run);
+    let run = counted(ThreadKind::Gateway, essential_thread("gateway", run));
     std::thread::Builder::new().name("gateway".into()).spawn(move || drop(on_end.send(run())))?;
     Ok(Service::default().with_named_task("gateway", async move {
         let ended = tokio::select! {

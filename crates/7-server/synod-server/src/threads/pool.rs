@@ -11,6 +11,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use synod_base::lock;
+use synod_base::thread_times::{ThreadKind, counted};
 
 use super::STACK_BYTES;
 
@@ -37,6 +38,7 @@ struct State {
 }
 
 impl Pool {
+    /// The name is also the [`ThreadKind`] for which the threads count.
     pub fn new(name: &'static str, size: NonZeroUsize) -> Self {
         let shared =
             Shared { name, size: size.get(), state: Mutex::default(), has_jobs: Condvar::new() };
@@ -72,7 +74,8 @@ impl Pool {
             let shared = self.shared.clone();
             let thread = std::thread::Builder::new().name(format!("{}-{number}", shared.name));
             self.handles.retain(|handle| !handle.is_finished());
-            match thread.stack_size(STACK_BYTES).spawn(move || shared.work(number)) {
+            let work = counted(ThreadKind::named(shared.name), move || shared.work(number));
+            match thread.stack_size(STACK_BYTES).spawn(work) {
                 Ok(handle) => self.handles.push(handle),
                 Err(error) if state.threads.is_empty() => return Err(error),
                 // The existing threads will run the job.

@@ -4,6 +4,9 @@
 //! command is not known in advance. So the loop's thread leaves the async runtime to run the job. If it does
 //! not return in time, a standby thread continues the loop, and the two have swapped roles. This is the
 //! leader/followers pattern; Go's scheduler treats a thread in a slow system call in the same way.
+//!
+//! The CPU time of both threads counts for the loop, except that of a job after the loop was taken
+//! from it.
 
 use std::future::poll_fn;
 use std::io;
@@ -16,6 +19,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use synod_base::lock;
+use synod_base::thread_times::{CountedThread, ThreadKind, counted};
 use synod_client::background::essential_thread;
 use tokio::runtime::Runtime;
 
@@ -51,13 +55,19 @@ impl Takeover {
         runtime: &Runtime,
         event_loop: EventLoop<'_, T>,
     ) -> io::Result<T> {
-        let state =
-            State { suspended: None, job_count: 0, is_standby_asleep: false, has_ended: false };
+        let state = State {
+            suspended: None,
+            job_count: 0,
+            is_standby_asleep: false,
+            has_ended: false,
+            loop_thread: CountedThread::current(),
+        };
         let pair =
             Pair { takeover: self, runtime, state: Mutex::new(state), changed: Condvar::new() };
         std::thread::scope(|scope| {
             let thread = std::thread::Builder::new().name("synod-loop".into());
             let standby = essential_thread("event-loop", || pair.work(None));
+            let standby = counted(ThreadKind::Loop, standby);
             let other = thread.stack_size(STACK_BYTES).spawn_scoped(scope, standby)?;
             let own = pair.work(Some(event_loop));
             let other = other.join().unwrap_or_else(|panic| resume_unwind(panic));
@@ -80,6 +90,8 @@ struct State<'a, T> {
     /// The standby waits without a timeout, so that an idle node has no wake-ups.
     is_standby_asleep: bool,
     has_ended: bool,
+    /// The thread that has the loop, or has suspended it.
+    loop_thread: Option<CountedThread>,
 }
 
 /// Releases the other thread, also after a panic.
@@ -127,7 +139,11 @@ impl<'a, T> Pair<'a, T> {
 
     /// Takes the loop when one job has run for a whole interval. `None` if the loop has ended.
     fn stand_by(&self) -> Option<EventLoop<'a, T>> {
+        let this_thread = CountedThread::current();
         let mut state = lock(&self.state);
+        if let Some(thread) = &this_thread {
+            thread.set_kind(ThreadKind::Loop);
+        }
         self.takeover.has_standby.store(true, Ordering::Release);
         while !state.has_ended {
             let seen = state.job_count;
@@ -138,6 +154,11 @@ impl<'a, T> Pair<'a, T> {
             }
             if let Some(event_loop) = state.suspended.take() {
                 self.takeover.has_standby.store(false, Ordering::Release);
+                if let Some(thread) = std::mem::replace(&mut state.loop_thread, this_thread) {
+                    // A long job is a partition's task, or a WAL write that waits and uses no CPU
+                    // time.
+                    thread.set_kind(ThreadKind::Partition);
+                }
                 return Some(event_loop);
             }
             state.is_standby_asleep = true;

@@ -11,5 +11,6 @@ mod key_outputs;
 mod key_ranges;
 mod protocols;
 mod single_node;
+mod threads;
 mod unread;
 mod users;

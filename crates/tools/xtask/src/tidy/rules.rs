@@ -166,6 +166,7 @@ const ALLOWLIST: &[(&str, &[&str], &str)] = &[
     ("synod-base/src/disk/bulk_file.rs", &["files"], "files of jobs and backups"),
     ("synod-base/src/disk/descriptor_wait.rs", &["threads", "thread::sleep"], "there is no event"),
     ("synod-base/src/disk/real.rs", &["files"], "the real disk"),
+    ("synod-base/src/thread_times.rs", &["files"], "reads /proc, for metrics only"),
     ("synod-storage/src/engine/fjall.rs", &["files", "threads"], "fjall owns its files"),
     ("synod-client/src/cluster_clock.rs", &["clock"], "continues the time between turns"),
     ("synod-storage/src/engine/fjall/", &["clock", "files", "threads"], "and its background work"),

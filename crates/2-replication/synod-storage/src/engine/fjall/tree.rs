@@ -21,6 +21,7 @@ use lsm_tree::{
     InternalValue, KvSeparationOptions, SeqNo, ValueType,
 };
 use synod_base::lock;
+use synod_base::thread_times::{ThreadKind, counted};
 
 use super::blob_directory::SyncOnFinish;
 use super::compaction::{Compactions, StopOnClose};
@@ -137,11 +138,12 @@ impl OpenTree {
 
     fn spawn(&mut self, name: &'static str, run: fn(&Tree)) -> Result<(), EngineError> {
         let tree = self.tree.clone();
-        let thread = std::thread::Builder::new().name(name.into()).spawn(move || {
+        let work = counted(ThreadKind::Engine, move || {
             if catch_unwind(AssertUnwindSafe(|| run(&tree))).is_err() {
                 tree.fail(EngineError::Io(format!("the thread {name} has panicked")));
             }
         });
+        let thread = std::thread::Builder::new().name(name.into()).spawn(work);
         self.threads.push(thread.map_err(from_io)?);
         Ok(())
     }
