@@ -8,6 +8,8 @@ use axum::http::Request;
 use axum::http::header::{CONNECTION, HOST};
 use bytes::Bytes;
 use futures_util::future::join_all;
+use prometheus_client::encoding::text::encode;
+use synod_alerts::Scrape;
 use synod_base::address::host_and_port;
 use synod_base::version::Build;
 use synod_net::http_client::HttpClient;
@@ -80,6 +82,17 @@ pub(super) async fn history(
     }
     let report = serde_json::from_slice(&fetch(request, member, &history_path(period)).await?);
     report.map_err(|_| io::Error::other("its version keeps no history"))
+}
+
+/// The member's metrics. For this node, the gauges of its status are those of the last `/metrics`.
+pub(super) async fn scrape(request: &PageRequest, member: &Member) -> io::Result<Scrape> {
+    if member.id != request.header.member {
+        let page = fetch(request, member, "/metrics").await?;
+        return Ok(Scrape(String::from_utf8_lossy(&page).into()));
+    }
+    let mut page = String::new();
+    let encoded = request.console.metrics.with(|registry| encode(&mut page, registry));
+    encoded.map(|()| Scrape(page)).map_err(io::Error::other)
 }
 
 async fn fetch(page_request: &PageRequest, member: &Member, path: &str) -> io::Result<Bytes> {

@@ -21,7 +21,9 @@ use synod_net::auth::pages::authorize;
 use synod_net::html::Html;
 use synod_net::response::{not_found, respond, text};
 use synod_node::{Identity, RequestError};
-use synod_protocol::{AlertSource, Context, Extensions, Protocol, Service, Sockets};
+use synod_protocol::{
+    AlertSource, Context, Extensions, MetricRegistry, Protocol, Service, Sockets,
+};
 use synod_registry::View;
 use synod_state::auth::{self, Permission};
 use synod_state::kv::KeyRange;
@@ -45,6 +47,7 @@ pub(super) struct Console {
     /// May do everything: a page asks first what its visitor may.
     pub tables: synod_tables::Router,
     pub extensions: Extensions,
+    pub metrics: MetricRegistry,
     /// By the path of their action.
     pub done_messages: BTreeMap<&'static str, &'static str>,
     /// For the client ports of other nodes.
@@ -100,6 +103,7 @@ pub fn routes(context: &Context) -> io::Result<Router> {
         alerts: context.alerts.clone(),
         tables: context.tables.clone(),
         extensions: context.extensions().clone(),
+        metrics: context.metrics.clone(),
         done_messages,
         access: Access { tls: context.tls.clone(), credentials: None },
         node: context.node.clone(),

@@ -55,6 +55,7 @@ mod tables;
 mod task_commands;
 mod task_commits;
 mod task_queues;
+mod thread_times;
 mod threads;
 mod topic_jobs;
 mod topic_tools;

@@ -6,6 +6,7 @@
 mod backup_files;
 mod clocks;
 mod nodes;
+mod saturation;
 mod security;
 mod slow_nodes;
 mod workloads;
@@ -22,6 +23,8 @@ use crate::scrape::Scrape;
 
 #[allow(deprecated, reason = "re-exports released names")]
 pub use crate::deprecated::{Examination, Examined};
+#[doc(hidden)]
+pub use saturation::{StageLoad, stage_loads};
 
 /// The data collected from a cluster.
 #[derive(Debug, Default)]

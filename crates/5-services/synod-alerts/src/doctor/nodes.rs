@@ -35,6 +35,7 @@ pub(super) fn findings(nodes: &[NodeDiagnostics]) -> Vec<Finding> {
                 found.extend(descriptors(&name, scrape));
                 found.extend(damage(&name, scrape));
                 found.extend(slow_wal(&name, pages));
+                found.extend(super::saturation::findings(&name, pages));
                 found.extend(super::clocks::finding(&name, scrape));
             }
         }

@@ -3,6 +3,7 @@
 mod doctor;
 mod format;
 mod rules;
+mod saturation;
 mod senders;
 mod single_node;
 

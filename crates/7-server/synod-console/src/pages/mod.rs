@@ -17,5 +17,6 @@ pub(super) mod run;
 pub(super) mod services;
 pub(super) mod tables;
 pub(super) mod tasks;
+mod threads;
 pub(super) mod users;
 pub(super) mod workflows;

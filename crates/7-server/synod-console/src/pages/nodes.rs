@@ -74,6 +74,7 @@ pub(crate) async fn list(request: &PageRequest) -> Result<Page, PageError> {
     ]);
     body += card("This node", own);
     body += card("Memory", super::memory::usage(request.node.memory()));
+    body += card("Threads", super::threads::usage(request).await);
     body += card("Self-tuning", tuning(&request.console.tuning.borrow()));
     if is_root {
         body += card("Repairs", repairs(request).await?);

@@ -11,6 +11,16 @@ fn insist(asked: &Page, label: &str) -> Page {
 }
 
 #[test]
+fn threads_are_measured_on_request() {
+    let bench = Bench::new();
+    let nodes = bench.web_client.get("/console/nodes");
+    nodes
+        .follow("Measure for a second")
+        .assert_contains("Busiest thread")
+        .assert_contains("%, engine ");
+}
+
+#[test]
 fn a_learner_is_promoted_made_leader_and_removes_the_founder() {
     let bench = Bench::new();
     let mut second = Node::new("n2", bench.cluster.folder());
