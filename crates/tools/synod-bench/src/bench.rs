@@ -32,6 +32,8 @@ use crate::{
     cargo xtask bench large-cluster                  100 nodes: idle, then without a zone\n  \
     cargo xtask bench slow-node                      clients beside a node with a slow disk\n  \
     cargo xtask bench redis                          beside a Redis that syncs every write\n  \
+    cargo xtask bench redis-writes                   synced, replicated and async, 3 minutes\n  \
+    cargo xtask bench cores                          which thread limits writes on many cores\n  \
     cargo xtask bench one-client --protocols redis   one request at a time, beside Valkey\n  \
     cargo xtask bench instructions                   fails if a request has become costlier\n  \
     cargo xtask bench sites                          merging keys at two sites, about 2 minutes\n  \
@@ -78,6 +80,12 @@ enum Part {
     Report(report::ReportOptions),
     /// Redis's protocol beside Valkey, or Redis if Valkey is not installed.
     Redis(redis::RedisOptions),
+    /// Redis writes beside Valkey: on one node, at the leader of three, and without waiting for the
+    /// disk.
+    RedisWrites(redis::writes::WriteOptions),
+    /// Each kind of thread's share of the CPU time of small writes, and the upper bound of their
+    /// rate.
+    Cores(crate::cores::CoreOptions),
     /// A move from Valkey: the first copy beside a replica, the pause of writes, and memory.
     Move(redis::moving::MoveOptions),
     /// The latency of one client in each protocol, beside its peer.
@@ -124,6 +132,8 @@ impl Part {
             Some(why) => println!("bench: Redis's protocol and sites are not measured: {why}"),
             None => parts.extend([
                 Part::Redis(Parser::parse_from(["redis"])),
+                Part::RedisWrites(Parser::parse_from(["redis-writes"])),
+                Part::Cores(Parser::parse_from(["cores"])),
                 Part::Move(Parser::parse_from(["move"])),
                 Part::Sites(Parser::parse_from(["sites"])),
             ]),
@@ -173,6 +183,11 @@ impl Part {
                 Some(why) => bail!("{why}"),
                 None => ("redis", redis::run(options, synod, work)?),
             },
+            Part::RedisWrites(options) => match redis::missing_prerequisite() {
+                Some(why) => bail!("{why}"),
+                None => ("redis_writes", redis::writes::run(options, synod, work)?),
+            },
+            Part::Cores(options) => ("cores", crate::cores::run(options, synod, work)?),
             Part::Move(options) => ("move", redis::moving::run(options, synod, work)?),
             Part::OneClient(options) => ("one_client", latency::run(options, synod, work)?),
             Part::Instructions(options) => {

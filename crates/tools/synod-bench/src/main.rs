@@ -7,6 +7,7 @@ use clap::Parser;
 
 mod bench;
 mod ceilings;
+mod cores;
 mod files;
 mod gateway;
 mod kafka;

@@ -45,6 +45,11 @@ impl Process {
         Ok(Process { child, log })
     }
 
+    /// The process ID.
+    pub fn id(&self) -> u32 {
+        self.child.id()
+    }
+
     /// The process itself.
     pub fn child(&mut self) -> &mut Child {
         &mut self.child

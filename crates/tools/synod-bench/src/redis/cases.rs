@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use synod_resp::Reply;
@@ -88,7 +89,7 @@ impl Case {
     }
 
     /// The command, once what it needs is there.
-    fn prepare(self, client: &mut Client) -> Result<String> {
+    pub fn prepare(self, client: &mut Client) -> Result<String> {
         Ok(match self {
             Case::Set => format!("SET set:__rand_int__ {VALUE}"),
             Case::SetPipelined => format!("SET pip:__rand_int__ {VALUE}"),
@@ -192,6 +193,24 @@ pub fn benchmark_with(port: u16, flags: &str, command: &str) -> Result<(f64, f64
     let csv = String::from_utf8_lossy(&output.stdout);
     let figures = column(&csv, "rps").zip(column(&csv, "p99_latency_ms"));
     figures.with_context(|| format!("redis-benchmark gave no figures: {csv}"))
+}
+
+/// Sends the command for at least this long, and returns the number of requests and their time.
+pub fn benchmark_for(
+    port: u16,
+    clients: u64,
+    command: &str,
+    time: Duration,
+) -> Result<(u64, Duration)> {
+    let (mut requests, mut elapsed, mut rate) = (0, Duration::ZERO, 0.0);
+    // redis-benchmark has no time limit, so each call is sized by the rate of the one before.
+    while elapsed < time {
+        let part = ((rate * (time - elapsed).as_secs_f64()) as u64).max(WARM_UP_ROUNDS * clients);
+        rate = benchmark_with(port, &format!("-c {clients} -r {KEYS} -n {part}"), command)?.0;
+        elapsed += Duration::try_from_secs_f64(part as f64 / rate)?;
+        requests += part;
+    }
+    Ok((requests, elapsed))
 }
 
 fn column(csv: &str, heading: &str) -> Option<f64> {

@@ -9,6 +9,7 @@ pub mod client;
 mod memory;
 pub mod moving;
 pub mod servers;
+pub mod writes;
 
 use std::fmt;
 use std::path::Path;

@@ -48,6 +48,20 @@ impl Servers {
         flags: &[String],
         has_kafka: bool,
     ) -> Result<Servers> {
+        let servers = Servers::synod_without_table(program, count, folder, flags, has_kafka)?;
+        let mut client = Client::connect(servers.ports[0])?;
+        client.call(&["DEL", "nothing"]).context("the first command")?;
+        Ok(servers)
+    }
+
+    /// The same before the first Redis command, which creates the table with one partition.
+    pub fn synod_without_table(
+        program: &Path,
+        count: usize,
+        folder: PathBuf,
+        flags: &[String],
+        has_kafka: bool,
+    ) -> Result<Servers> {
         let mut addresses = free_addresses((3 + usize::from(has_kafka)) * count)?;
         let kafka_addresses = addresses.split_off(3 * count);
         let (redis, others) = addresses.split_at(count);
@@ -63,7 +77,6 @@ impl Servers {
         }
         nodes.iter_mut().try_for_each(|node| node.wait_until_ready().map(drop))?;
         let ports: Vec<u16> = redis.iter().map(SocketAddr::port).collect();
-        Client::connect(ports[0])?.call(&["DEL", "nothing"]).context("the first command")?;
         Ok(Servers {
             nodes,
             ports,
@@ -144,6 +157,11 @@ impl Servers {
             ensure!(level == replicas, "only {level} of Redis's replicas follow");
         }
         Ok(())
+    }
+
+    /// The process ID of the node with this number.
+    pub fn process_id(&self, node: usize) -> u32 {
+        self.nodes[node].id()
     }
 
     /// Processor time of all nodes together.
