@@ -6,7 +6,8 @@
 use bytes::Bytes;
 pub use synod_base::ConsensusProtocol;
 use synod_base::{
-    DecodeError, Decoder, FormatVersion, GroupId, LogIndex, LogStart, NodeId, Revision, Wire, wire,
+    DecodeError, Decoder, FormatVersion, GroupId, LogIndex, LogStart, NodeId, Revision, Term, Wire,
+    wire,
 };
 use thiserror::Error;
 
@@ -201,6 +202,31 @@ pub enum LeaderCall {
     /// Whether calls are being refused because of a long one. The answer is an encoded `Option<bool>`, which
     /// is `None` if they never are.
     IsBusy,
+    /// Waits until all that the leader has executed in this term is committed. The answer is an encoded
+    /// `bool`, which is false if the leader has another term. Sent to other nodes since format 6.
+    Commit(Term),
+    /// Several commands that are applied independently, in this order. The answer is an encoded
+    /// `Vec<CallResult>`. None may be a command whose result comes with a later entry. Since format 6.
+    Writes(Vec<Bytes>),
+}
+
+/// When the reply to a request that a connection has executed directly may be sent.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ReplyTime {
+    /// The partition commits asynchronously.
+    Now,
+    /// After a [`LeaderCall::Commit`] that was made for any request of this batch.
+    AfterCommit(OpenBatch),
+}
+
+/// The requests whose effects a leader will replicate together.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct OpenBatch {
+    pub leader: NodeId,
+    pub group: GroupId,
+    pub term: Term,
+    /// Increases within the term.
+    pub number: u64,
 }
 
 /// The response to a successful call.
@@ -357,7 +383,7 @@ wire!(enum LeaderCall {
     0 => Write(command), 1 => Read(query), 2 => Reconfigure(voters), 3 => Execute(call),
     4 => SetConsensus(protocol), 5 => Pause(backup), 6 => Confirm { backup, position },
     7 => Interrupt, 57 => IsBusy,
-    70 => Progress,
+    70 => Progress, 71 => Commit(term), 72 => Writes(commands),
 });
 wire!(enum Outcome {
     0 => Answer(answer), 1 => Done, 2 => InProgress, 3 => HostReport(host_report),

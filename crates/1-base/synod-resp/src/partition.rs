@@ -44,6 +44,9 @@ pub const RDB_DIALECT: &str = "rdb-dialect";
 pub const PAUSE_WRITES: &str = "pause-writes";
 /// The same for the other commands. It is sent together with [`PAUSE_WRITES`].
 pub const PAUSE_ALL: &str = "pause-all";
+/// The setting that says whether replies wait for the commit: `sync` or `async`. It is not among
+/// [`SETTINGS`], so that no Redis command can change it. Since format 6.
+pub const DURABILITY: &str = "durability";
 /// A pseudo-setting that stands for `CONFIG RESETSTAT`.
 pub const RESET_STATS: &str = "resetstat";
 
@@ -57,6 +60,13 @@ pub struct Call {
     pub partition: u32,
     pub partitions: u32,
     pub request: Request,
+}
+
+/// A call that a connection executes on its own thread, with the place for its result.
+#[derive(Debug)]
+pub struct DirectCall {
+    pub call: Call,
+    pub executed: Executed,
 }
 
 /// An operation for a partition leader.
@@ -387,6 +397,8 @@ pub struct Executed {
     pub replies: Bytes,
     /// `More` has the rest.
     pub has_more: bool,
+    /// The leader's term, if these replies may have left before the commit. Since format 6.
+    pub uncommitted_term: Option<u64>,
 }
 
 /// A partition's statistics and settings, for `INFO` and `CONFIG`.
@@ -437,8 +449,24 @@ wire!(enum Answer {
     16 => Part(bytes), 17 => TransferLost, 18 => Invalidations { start, list },
     20 => Move(response),
 });
-wire!(struct Executed { count, replies, has_more });
 wire!(struct PartitionStats { leader, keys, settings, counts, script_stats });
+
+/// The flags share the byte that has only `has_more` before format 6.
+impl Wire for Executed {
+    fn put(&self, out: &mut Encoder) {
+        self.count.put(out);
+        self.replies.put(out);
+        out.u8(u8::from(self.has_more) | (u8::from(self.uncommitted_term.is_some()) << 1));
+        self.uncommitted_term.iter().for_each(|term| term.put(out));
+    }
+
+    fn take(input: &mut Decoder) -> Result<Self, DecodeError> {
+        let (count, replies) = Wire::take(input)?;
+        let flags = input.u8("the flags of replies")?;
+        let uncommitted_term = (flags & 2 != 0).then(|| Wire::take(input)).transpose()?;
+        Ok(Executed { count, replies, has_more: flags & 1 != 0, uncommitted_term })
+    }
+}
 
 /// The flags share the byte that has only `is_retry` before format 5.
 impl Wire for Batch {

@@ -49,7 +49,7 @@ pub(crate) const NO_PERMISSION: CommandError = error("NOPERM No permissions to a
 pub(crate) const DISK_FULL: CommandError =
     error("OOM command not allowed when the disk is full. Bytes, inodes or the quota are used up.");
 
-/// Ends a direct read. No client sees this error, because the command runs again in a turn.
+/// Ends a direct read or write. No client sees this error, because the command runs again in a turn.
 pub(crate) fn needs_turn() -> CommandError {
     Halt::Exceeded(String::new()).into()
 }

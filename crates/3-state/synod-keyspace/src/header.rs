@@ -97,6 +97,12 @@ pub(crate) fn chunk_of(id: u64, number: u64) -> Vec<u8> {
     [&[CHUNK][..], &id.to_be_bytes(), &(number as u32).to_be_bytes()].concat()
 }
 
+/// The ID in the key of a page or a chunk.
+pub(crate) fn owner_of(key: &[u8]) -> Option<u64> {
+    let [PAGE | CHUNK, rest @ ..] = key else { return None };
+    rest.first_chunk().copied().map(u64::from_be_bytes)
+}
+
 wire!(struct Header {
     patches, time, next_id, bytes, scripts, events, stream_node_entries, quota,
     min_replicas, databases,

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use synod_rdb::Dialect;
 use synod_resp::limits::{DEFAULT_BULK_BYTES, MAX_CALL_BYTES, MAX_COMMAND_BYTES};
 use synod_resp::number;
-use synod_resp::partition::{BUSY_THRESHOLD, PAUSE_ALL, PAUSE_WRITES, RDB_DIALECT};
+use synod_resp::partition::{BUSY_THRESHOLD, DURABILITY, PAUSE_ALL, PAUSE_WRITES, RDB_DIALECT};
 
 #[derive(Clone)]
 pub(crate) struct Settings {
@@ -25,6 +25,8 @@ pub(crate) struct Settings {
     pub script_bytes: usize,
     master_names: String,
     pub dialect: Dialect,
+    /// Replies need not wait for the commit.
+    pub is_async: bool,
     /// When `CLIENT PAUSE` ends, in Unix milliseconds. Reads are never paused for longer than writes.
     pub writes_paused_until: u64,
     pub reads_paused_until: u64,
@@ -74,6 +76,7 @@ impl Default for Settings {
             script_bytes: 512 * MIB,
             master_names: "mymaster".into(),
             dialect: Dialect::Redis,
+            is_async: false,
             writes_paused_until: 0,
             reads_paused_until: 0,
         }
@@ -90,6 +93,12 @@ impl Settings {
                 known.ok_or(format!("argument(s) must be one of the following: {names}"))?;
         } else if name == "sentinel-master-names" {
             self.master_names = value.into();
+        } else if name == DURABILITY {
+            self.is_async = match value {
+                "sync" => false,
+                "async" => true,
+                _ => return Err("argument(s) must be one of the following: sync, async".into()),
+            };
         } else if name == RDB_DIALECT {
             let known =
                 [Dialect::Redis, Dialect::Valkey].into_iter().find(|own| own.name() == value);
@@ -124,6 +133,7 @@ impl Settings {
         let mut all = Vec::from(self.numbers().map(|(name, value, _)| (name, value.to_string())));
         all.push(("maxmemory-policy", self.policy.name.into()));
         all.push((RDB_DIALECT, self.dialect.name().into()));
+        all.push((DURABILITY, if self.is_async { "async" } else { "sync" }.into()));
         all.push(("sentinel-master-names", self.master_names));
         all
     }

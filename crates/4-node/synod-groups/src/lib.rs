@@ -8,6 +8,7 @@
 //! Host and tasks are deterministic: they use no clock, thread or socket.
 
 mod barrier;
+mod caller;
 mod config;
 mod duplicates;
 mod effects;
@@ -52,8 +53,8 @@ pub use logged::Logged;
 pub use marks::Marks;
 pub use message::{HOST_FRAME_TAG, is_transfer_frame};
 pub use partition::{
-    ApplyError, Batching, Execution, HeldReply, Kind, LeaderInput, MemoryLimits, OpenContext,
-    Partition, PartitionStatus,
+    ApplyError, Batching, DirectExecution, DirectInput, Execution, HeldReply, Kind, LeaderInput,
+    MemoryLimits, OpenContext, Partition, PartitionStatus,
 };
 pub use peer_reads::PeerRead;
 pub use readers::{Reader, Readers};

@@ -27,6 +27,8 @@ pub(crate) struct Outbox {
     pub log_waiters: Vec<LogWaiter>,
     /// Members that need a snapshot of their group.
     pub snapshot_requests: BTreeSet<(GroupId, NodeId)>,
+    /// The size of the entries of the batches that were closed without a task.
+    pub closed_bytes: u64,
     pub round: Round,
     pub throttle: Throttle,
     pub transfers: TransferQueue,

@@ -7,7 +7,8 @@
 //! - *Replicate, then execute* (rows). A `Write` is checked by [`Partition::check_command`], committed,
 //!   and applied on every replica. A `Read` passes a read barrier and goes to [`Partition::query`].
 //! - *Execute, then replicate* (Redis). An `Execute` goes to [`Partition::execute`] on the leader only,
-//!   which returns its effects as log entries. The host holds the replies until they are committed.
+//!   which returns its effects as log entries. The host holds the replies until they are committed. A
+//!   connection on the leader's node can add to the same batch with [`Partition::execute_directly`].
 //!
 //! One task calls, in this order: `step_down`, `apply` for each entry, `write_files`, `flush`; then the
 //! batch is written; then `on_written`, `query` for each read, `execute`, `status`. These may take any time.
@@ -104,6 +105,27 @@ pub trait Partition: Send {
     fn execute(&mut self, input: LeaderInput) -> Result<Execution, EngineError> {
         let rejected = input.calls.into_iter().map(|(id, _)| (id, CallError::Malformed)).collect();
         Ok(Execution { rejected, ..Execution::default() })
+    }
+
+    /// Like `execute` with [`Batching::KeepOpen`], for one request on its connection's thread. It stores the
+    /// reply in the request. It must return `None` without an effect, rather than read the disk or take long.
+    /// Needs [`Kind::executes_on_leader`] and [`Kind::with_direct_reads`].
+    fn execute_directly(
+        &mut self,
+        _request: &mut dyn Any,
+        _input: &DirectInput,
+    ) -> Option<DirectExecution> {
+        None
+    }
+
+    /// Whether `close_batch` can take the place of an `execute` that has no calls and closes the batch.
+    fn can_close_batch(&self) -> bool {
+        false
+    }
+
+    /// Returns the entries of the open batch, on the node's thread.
+    fn close_batch(&mut self) -> Vec<Bytes> {
+        Vec::new()
     }
 
     /// The term of `execute` has ended: discards what is ahead of the log. Returns the calls for which
@@ -288,6 +310,8 @@ pub struct LeaderInput {
     /// Nodes that no longer wait for the replies to their earlier calls.
     pub lost_nodes: Vec<NodeId>,
     pub batching: Batching,
+    /// The host has a reason to close the batch, apart from the replies to `calls`.
+    pub is_awaited: bool,
     pub voter_count: usize,
     /// The format of the cluster, as far as this node knows.
     pub format: FormatVersion,
@@ -301,11 +325,30 @@ pub struct LeaderInput {
     pub interrupt: Interrupt,
 }
 
+/// The input of [`Partition::execute_directly`]. The disks have room for several megabytes.
+#[derive(Clone, Copy, Debug)]
+pub struct DirectInput {
+    /// The leader's node and its start. The counter means nothing.
+    pub caller: ProposalId,
+    pub voter_count: usize,
+    pub format: FormatVersion,
+    pub wall_clock_ms: u64,
+}
+
+/// The output of [`Partition::execute_directly`].
+#[derive(Clone, Copy, Debug)]
+pub struct DirectExecution {
+    /// The open batch will have entries.
+    pub has_changes: bool,
+    /// The reply need not wait for the commit.
+    pub is_early: bool,
+}
+
 /// Advice on whether to keep entries and replies for a later [`Execution`], so that more calls share one
 /// replication round. A partition may always close its batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Batching {
-    /// The batch must be closed.
+    /// The batch must be closed, unless nobody waits for that.
     Close,
     /// This many clients are expected to call now. Waiting pays if a round is expensive.
     AwaitClients(usize),
@@ -321,12 +364,18 @@ pub struct Execution {
     pub entries: Vec<Bytes>,
     /// Sent when all entries so far are committed and leadership was confirmed after this call.
     pub replies: Vec<HeldReply>,
+    /// Replies that need not wait for the commit. The host decides whether they do.
+    pub early_replies: Vec<HeldReply>,
     /// Calls that were not executed. They are answered immediately.
     pub rejected: Vec<(ProposalId, CallError)>,
     /// The number of clients whose requests it has executed.
     pub client_count: usize,
     /// It keeps the batch open, and so returns no entries or replies yet.
     pub is_open: bool,
+    /// The open batch will have entries.
+    pub has_open_changes: bool,
+    /// All calls had early replies, so the open batch can wait for the next tick.
+    pub is_unawaited: bool,
     /// It has not executed all calls yet, and gets no new ones until it has.
     pub has_backlog: bool,
 }

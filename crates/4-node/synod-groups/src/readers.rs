@@ -1,4 +1,4 @@
-//! [`Readers`]: the handles through which protocols read local replicas without a task.
+//! [`Readers`]: the handles through which protocols use local replicas without a task.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -6,19 +6,20 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock, Weak};
 use std::time::Duration;
 
 use synod_base::{GroupId, Instant, lock};
+use synod_request::groups::ReplyTime;
 
 use crate::led_outboxes::LedOutboxes;
-use crate::replica::{Access, ReadSlot};
+use crate::replica::{Access, Slot};
 
 /// The result of [`Partition::reader`](crate::Partition::reader).
 pub type Reader = Arc<dyn Any + Send + Sync>;
 
 /// The readers of a node's replicas. Clones share them.
 #[derive(Clone, Default)]
-pub struct Readers(Arc<RwLock<BTreeMap<GroupId, Reader>>>, LedOutboxes, NextExpiries, ReadSlots);
+pub struct Readers(Arc<RwLock<BTreeMap<GroupId, Reader>>>, LedOutboxes, NextExpiries, Slots);
 
 /// Weak, so that no partition outlives its node.
-type ReadSlots = Arc<RwLock<BTreeMap<GroupId, Weak<ReadSlot>>>>;
+type Slots = Arc<RwLock<BTreeMap<GroupId, Weak<Slot>>>>;
 
 /// Of the partitions that the node leads.
 type NextExpiries = Arc<Mutex<BTreeMap<GroupId, u64>>>;
@@ -49,6 +50,17 @@ impl Readers {
         self.slot(group)?.read(Access::Alone, request, read_clocks).map(|(_, answer)| answer)
     }
 
+    /// Executes a request on the caller's thread, by
+    /// [`Partition::execute_directly`](crate::Partition::execute_directly). `None` is as for a read.
+    pub fn execute_directly(
+        &self,
+        group: GroupId,
+        request: &mut dyn Any,
+        read_clocks: impl FnOnce() -> (Instant, Duration),
+    ) -> Option<ReplyTime> {
+        self.slot(group)?.execute(request, read_clocks)
+    }
+
     /// The messages that this node has to deliver.
     #[must_use]
     pub fn outboxes(&self) -> &LedOutboxes {
@@ -72,11 +84,11 @@ impl Readers {
         };
     }
 
-    pub(crate) fn slot(&self, group: GroupId) -> Option<Arc<ReadSlot>> {
+    pub(crate) fn slot(&self, group: GroupId) -> Option<Arc<Slot>> {
         self.3.read().unwrap_or_else(PoisonError::into_inner).get(&group)?.upgrade()
     }
 
-    pub(crate) fn set_slot(&self, group: GroupId, slot: &Arc<ReadSlot>) {
+    pub(crate) fn set_slot(&self, group: GroupId, slot: &Arc<Slot>) {
         self.3.write().unwrap_or_else(PoisonError::into_inner).insert(group, Arc::downgrade(slot));
     }
 

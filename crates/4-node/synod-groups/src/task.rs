@@ -13,6 +13,7 @@ use synod_request::groups::{CallError, CallResult, Outcome};
 use synod_storage::engine::{EngineError, Scope, WriteBatch};
 use synod_storage::files::FileSet;
 
+use crate::caller::Caller;
 use crate::config::HostConfig;
 use crate::effects::StopReason;
 use crate::partition::{
@@ -94,8 +95,8 @@ pub(crate) struct CommittedEntry {
     pub payload: Bytes,
     /// The result of a membership change.
     pub membership: Option<Box<Membership>>,
-    /// One for each command if the entry was proposed here, otherwise empty.
-    pub callers: Vec<ProposalId>,
+    /// In the order of their commands if the entry was proposed here, otherwise empty.
+    pub callers: Vec<Caller>,
 }
 
 #[derive(Default)]
@@ -210,12 +211,17 @@ impl StateMachine {
                     TaskError::Fatal(StopReason::malformed_entry(*group, position.index, &error))
                 }
             })?;
-            assert_eq!(results.len(), callers.len(), "each command has one result");
-            for (id, result) in callers.into_iter().zip(results.drain(..)) {
-                if let Some(ticket) = partition.deferred_ticket(&result) {
-                    deferred.insert(ticket, id);
+            let command_count: usize = callers.iter().map(Caller::command_count).sum();
+            assert_eq!(results.len(), command_count, "each command has one result");
+            let mut results = results.drain(..);
+            for caller in callers {
+                let outcome = caller.outcome(&mut results);
+                if let (None, Outcome::Answer(result)) = (&caller.checks, &outcome)
+                    && let Some(ticket) = partition.deferred_ticket(result)
+                {
+                    deferred.insert(ticket, caller.id);
                 } else {
-                    output.answers.push((id, Ok(Outcome::Answer(result))));
+                    output.answers.push((caller.id, Ok(outcome)));
                 }
             }
             for (ticket, result) in partition.take_deferred_results() {

@@ -2,6 +2,7 @@
 
 mod damage;
 mod direct_reads;
+mod direct_writes;
 mod file_space;
 mod lazy_apply;
 mod transfers;

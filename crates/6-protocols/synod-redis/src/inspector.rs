@@ -1,4 +1,4 @@
-//! [`Inspector`]: reads Redis keys for the server itself, without a connection or a Redis port.
+//! [`Inspector`]: reads Redis keys and sets their durability for the server itself, without a connection or a Redis port.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
@@ -14,7 +14,7 @@ use crate::RedisService;
 use crate::partition_client::{CommandError, PartitionClient};
 use crate::teams::Team;
 
-/// It checks no permissions, and never creates the Redis table. Create at most one per start of a node.
+/// It checks no permissions, and no read creates the Redis table. Create at most one per start of a node.
 pub struct Inspector {
     service: Arc<RedisService>,
     call_count: Arc<AtomicU32>,
@@ -78,6 +78,24 @@ impl Inspector {
             true => Ok(self.client().await?.move_status().await?),
             false => Ok(MoveStatus::default()),
         }
+    }
+
+    /// Whether replies leave before their writes are committed.
+    pub async fn is_async(&self) -> Result<bool, InspectError> {
+        match self.client().await {
+            Err(InspectError::NoTable) => Ok(false),
+            client => Ok(client?.is_async().await?),
+        }
+    }
+
+    /// Turns asynchronous commit on or off. Turning it on creates the Redis table if there is none.
+    pub async fn set_async(&self, is_async: bool) -> Result<(), InspectError> {
+        let client = match self.client().await {
+            Err(InspectError::NoTable) if !is_async => return Ok(()),
+            Err(InspectError::NoTable) => PartitionClient::new(&self.service, u32::MAX).await?,
+            other => other?,
+        };
+        Ok(client.set_async(is_async).await?)
     }
 
     async fn client(&self) -> Result<PartitionClient, InspectError> {

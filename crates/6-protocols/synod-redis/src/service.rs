@@ -17,7 +17,7 @@ use crate::client::Client;
 use crate::connections::Connections;
 use crate::latency::{SlowLog, Spikes};
 use crate::node_settings::NodeSettings;
-use crate::partition_client::Batcher;
+use crate::partition_client::{Batcher, Commits};
 use crate::running_scripts::RunningScripts;
 use crate::session::{SentinelState, Session};
 use crate::stats::{NodeStats, Traffic};
@@ -37,6 +37,7 @@ pub struct RedisService {
     pub(crate) teams: Mutex<TeamServices>,
     pub(crate) subscriptions: Subscriptions,
     pub(crate) batcher: Batcher,
+    pub(crate) commits: Commits,
     pub(crate) scripts: RunningScripts,
     /// Reads whose long replies a leader has dropped take turns, or it would drop them again.
     pub(crate) repeated_reads: Semaphore,
@@ -79,6 +80,7 @@ impl RedisService {
             tracking: Tracking::default(),
             sentinel: Mutex::default(),
             batcher: Batcher::default(),
+            commits: Commits::default(),
             scripts: RunningScripts::default(),
             repeated_reads: Semaphore::new(MAX_REPEATED_READS),
             stats: Mutex::default(),

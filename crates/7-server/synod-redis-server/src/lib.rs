@@ -9,6 +9,7 @@ mod args;
 mod client;
 mod console;
 mod doctor;
+mod durability;
 mod metrics;
 mod objects;
 mod permissions;

@@ -31,10 +31,11 @@ use crate::rdb_files::RdbFiles;
 pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Service> {
     let inspector = Arc::new(Inspector::new(context.tables.clone(), context.node_id));
     crate::doctor::register(context, inspector.clone());
+    let api = Service::new(crate::durability::routes(context, inspector.clone()));
     crate::console::register(context, inspector);
     let (bound, endpoints) = (sockets.take_tcp(&LISTENER), sockets.endpoints(&LISTENER));
     if bound.is_empty() {
-        return Ok(Service::default());
+        return Ok(api);
     }
     let most = context.port_options.max_connections;
     let service = RedisService::new(context.tables.clone(), context.node_id, most);
@@ -69,7 +70,7 @@ pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Serv
         .into_iter()
         .enumerate()
         .map(listen)
-        .fold(Service::default(), |all, task| all.with_named_task("redis-port", task)))
+        .fold(api, |all, task| all.with_named_task("redis-port", task)))
 }
 
 /// What the connections share.

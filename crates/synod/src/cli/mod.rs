@@ -60,6 +60,7 @@ mod put;
 mod queues;
 mod quota;
 mod recover;
+mod redis;
 mod restore;
 mod run;
 mod run_flags;
@@ -171,6 +172,7 @@ enum Command {
     Certificates(certificates::Certificates),
     JoinTokens(join_tokens::JoinTokens),
     Sql(sql::Sql),
+    Redis(redis::Redis),
     #[command(name = "sites")]
     Site(site::Site),
     Locate(partitions::Locate),
@@ -293,6 +295,7 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
         Command::GiveUp(command) => command.run(),
         Command::Import(command) => command.run(),
         Command::Move(command) => command.run(),
+        Command::Redis(command) => command.run(),
         Command::Teams(command) => command.run(),
         Command::Users(command) => command.run(),
         Command::Roles(command) => command.run(),

@@ -13,6 +13,7 @@ mod redis_acl;
 mod redis_busy;
 mod redis_caching;
 mod redis_clients;
+mod redis_durability;
 mod redis_following;
 mod redis_import;
 mod redis_large;

@@ -167,6 +167,7 @@ fn show(args: &SimArgs, report: &Report) {
             Kind::Sites => " --sites",
             Kind::RedisSites => " --redis-sites",
             Kind::RedisMove => " --redis-move",
+            Kind::RedisAsync => " --redis-async",
         };
         let consensus = match args.consensus {
             Consensus::Raft => "",

@@ -63,6 +63,9 @@ struct Arguments {
     /// Workload: followers of a Redis server, as in `synod move follow`.
     #[arg(long, group = "workload")]
     redis_move: bool,
+    /// Workload: Redis clients with asynchronous commit, beside writers of rows.
+    #[arg(long, group = "workload")]
+    redis_async: bool,
     /// Instead of a workload, measure self-tuning beside fixed settings, starting at seed `--first`.
     #[arg(long, group = "workload", conflicts_with_all = ["seeds", "consensus"])]
     tuning: bool,
@@ -105,6 +108,7 @@ fn main() -> ExitCode {
         Arguments { sites: true, .. } => Kind::Sites,
         Arguments { redis_sites: true, .. } => Kind::RedisSites,
         Arguments { redis_move: true, .. } => Kind::RedisMove,
+        Arguments { redis_async: true, .. } => Kind::RedisAsync,
         _ => Kind::Keys,
     };
     let Arguments { consensus, seeds, first, verbose, until_failure, .. } = arguments;

@@ -157,6 +157,8 @@ pub enum Kind {
     RedisSites,
     /// Followers of a Redis server.
     RedisMove,
+    /// Redis clients with asynchronous commit, and writers of rows.
+    RedisAsync,
 }
 
 /// Runs one seed from beginning to end.
@@ -183,6 +185,7 @@ impl Run {
                 | Kind::Redis
                 | Kind::RedisSites
                 | Kind::RedisMove
+                | Kind::RedisAsync
                 | Kind::Topics
                 | Kind::Files
                 | Kind::Shop
@@ -220,6 +223,7 @@ impl Run {
             | Kind::Redis
             | Kind::RedisSites
             | Kind::RedisMove
+            | Kind::RedisAsync
             | Kind::Topics
             | Kind::Files
             | Kind::Shop
@@ -272,6 +276,7 @@ impl Run {
             | Kind::Redis
             | Kind::RedisSites
             | Kind::RedisMove
+            | Kind::RedisAsync
             | Kind::Topics
             | Kind::Files
             | Kind::Shop

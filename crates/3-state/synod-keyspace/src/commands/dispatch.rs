@@ -8,12 +8,13 @@ use synod_resp::commands::{self, ALL_PARTITIONS, GROWS, READ, SCRIPT, Spec, WRIT
 
 use super::admission::{SMALL_CHANGE_BYTES, check_change_fits, check_pause, check_writable};
 use super::args::{Args, Family, Handler};
+use super::timing::{is_short, needs_commit};
 use super::{
     bitmaps, databases, dump, expiry, following, functions, geo, hash_ttl, hashes, hyperloglog,
     keys, lcs, lists, merging, pubsub, scripts, sets, sort, sorted_sets, streams, strings,
 };
 use crate::db::Db;
-use crate::error::{CommandError, Result, ensure};
+use crate::error::{CommandError, Result, ensure, needs_turn};
 
 const FAMILIES: &[Family] = &[
     bitmaps::COMMANDS,
@@ -59,6 +60,10 @@ pub(crate) fn run_spec(
     words: &[Bytes],
     forbidden_flags: u16,
 ) -> Result<Reply> {
+    if db.is_cache_only && !is_short(spec) {
+        return Err(needs_turn());
+    }
+    db.caller.needs_commit |= db.settings.is_async && needs_commit(spec);
     db.renew_access_limit();
     db.counts_lookups = spec.flags == READ;
     let done = db.atomically(|db| {

@@ -28,6 +28,7 @@ mod sorted_sets;
 mod stored_scripts;
 mod streams;
 mod strings;
+mod timing;
 mod write_options;
 
 pub(crate) use admission::admit_transaction;

@@ -75,6 +75,7 @@ fn store(db: &mut Db, name: &Bytes, value: &Bytes, options: &Options<'_>) -> Res
     let old = db.find(name)?;
     let highest = old.map_or(0, |old| old.fence);
     let fence = options.fence.unwrap_or(highest);
+    db.caller.needs_commit |= options.fence.is_some();
     if fence < highest {
         return Err(format!("FENCED the token {fence} is older than {highest}").into());
     }

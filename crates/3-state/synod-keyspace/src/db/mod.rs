@@ -120,6 +120,8 @@ pub(crate) struct Caller {
     pub is_no_touch: bool,
     pub exceeds_team_quota: bool,
     pub is_script: bool,
+    /// The batch's replies wait for the commit, even if the partition commits asynchronously.
+    pub needs_commit: bool,
     /// What `SCRIPT LOAD` stores may be evicted.
     pub loads_for_eval: bool,
     /// Skips the space checks, so that a script or transaction is not stopped halfway.

@@ -34,8 +34,9 @@ impl Leader {
             if self.db.settings.busy_ms > 0 && batches.len() > 1 && batch.has_script() {
                 break;
             }
-            let answer =
-                self.run(id, batch).or_else(|failure| failure_answer(failure).map(Some))?;
+            let answer = self
+                .run_for_client(id, batch)
+                .or_else(|failure| failure_answer(failure).map(Some))?;
             let answer = answer.expect("none of this mode waits");
             bytes += ANSWER_BYTES;
             if let Answer::Executed(Executed { replies, .. })
@@ -50,9 +51,28 @@ impl Leader {
                 break;
             }
         }
+        self.is_combined_early = answers.iter().all(is_early);
         let mut all = Encoder::with_capacity(bytes);
         answers.iter().for_each(|answer| answer.put(&mut all));
         Ok(Answer::Combined(Combined { count: answers.len() as u32, all: all.into_bytes() }))
+    }
+
+    /// Like `run`, and marks the replies that need not wait for the commit.
+    pub(super) fn run_for_client(
+        &mut self,
+        id: ProposalId,
+        batch: &Batch,
+    ) -> Result<Option<Answer>> {
+        let mut answer = self.run(id, batch)?;
+        if self.db.settings.is_async
+            && !self.db.caller.needs_commit
+            && !batch.is_retry
+            && matches!(batch.mode, Mode::Each | Mode::Exec(_))
+            && let Some(Answer::Executed(executed @ Executed { has_more: false, .. })) = &mut answer
+        {
+            executed.uncommitted_term = Some(self.term);
+        }
+        Ok(answer)
     }
 
     /// Returns `None` if the call is held open.
@@ -130,6 +150,8 @@ impl Leader {
         for words in &batch.commands {
             match commands::run(&mut self.db, words, 0) {
                 Ok(reply) => reply.encode(batch.protocol, &mut replies),
+                Err(_) if self.db.is_cache_only && count == 0 => return Ok(Answer::Nothing),
+                Err(_) if self.db.is_cache_only => break,
                 Err(failure) => match failure_answer(failure)? {
                     Answer::Refused(why) => Reply::Error(why).encode(batch.protocol, &mut replies),
                     other if count == 0 => return Ok(other),
@@ -141,7 +163,15 @@ impl Leader {
                 reserve_replies(&mut replies, batch);
             }
             self.origin = Some(batch_id.lane);
-            self.wake()?;
+            if self.db.is_cache_only {
+                // Blocked commands and evictions may need the disk, so a turn takes over.
+                self.publish_effects();
+                if self.waiters.has_ready() || self.db.is_over_quota() {
+                    break;
+                }
+            } else {
+                self.wake()?;
+            }
             if (count as usize) < batch.commands.len() {
                 self.evict()?;
             }
@@ -221,6 +251,11 @@ impl Leader {
             self.waiters.on_all_written();
         }
     }
+}
+
+/// Whether the answer need not wait for the commit.
+pub(super) fn is_early(answer: &Answer) -> bool {
+    matches!(answer, Answer::Executed(Executed { uncommitted_term: Some(_), .. }))
 }
 
 /// Call it after the first reply. The others are often as long, and a buffer that grows is copied.

@@ -136,6 +136,11 @@ impl Waiters {
         }
     }
 
+    /// Whether blocked commands must run before any other.
+    pub fn has_ready(&self) -> bool {
+        !self.ready.is_empty()
+    }
+
     pub fn on_all_written(&mut self) {
         self.ready
             .extend(self.queues.keys().filter(|key| self.is_ready.insert((*key).clone())).cloned());

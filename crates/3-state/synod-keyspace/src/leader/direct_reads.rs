@@ -73,7 +73,7 @@ fn is_simple_read(spec: &Spec) -> bool {
 }
 
 /// As the store counts work: about a quarter of a millisecond.
-const MAX_COST: usize = 64 * 1024;
+pub(super) const MAX_COST: usize = 64 * 1024;
 const WORD_COST: usize = 16;
 
 /// Most replies fit in this.

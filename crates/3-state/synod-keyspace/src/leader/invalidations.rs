@@ -74,6 +74,11 @@ impl Invalidations {
         self.waiting.iter().any(|(.., since)| now.abs_diff(*since) >= LONG_POLL_MS)
     }
 
+    /// Whether a held call has changes to report.
+    pub fn has_news(&self) -> bool {
+        self.waiting.iter().any(|(_, after, _)| *after != self.end())
+    }
+
     pub fn held(&self) -> impl Iterator<Item = ProposalId> {
         self.waiting.iter().map(|(id, ..)| *id)
     }

@@ -1,14 +1,15 @@
 //! [`Leader`] executes requests for one partition during one term.
 //!
 //! It runs ahead of the log. Its host may release a turn's answers only after that turn's patch and all
-//! earlier ones are committed, and leadership was confirmed after the turn. The host must drop it when the
-//! term ends.
+//! earlier ones are committed, and leadership was confirmed after the turn. Only early answers, which
+//! asynchronous commit produces, are exempt. The host must drop the leader when the term ends.
 
 mod batches;
 mod blocking;
 mod buffers;
 pub(crate) mod cross_partition;
 mod direct_reads;
+mod direct_writes;
 mod invalidations;
 mod listings;
 mod long_replies;
@@ -54,6 +55,12 @@ pub struct Leader {
     inbox: VecDeque<(ProposalId, Bytes)>,
     inbox_bytes: usize,
     answers: Answers,
+    /// The answers that need not wait for the commit.
+    early_answers: Answers,
+    /// Whether all answers to the last combined call were early.
+    is_combined_early: bool,
+    /// How many further batches with scripts are not tried on their connections' threads.
+    scripts_to_skip: u32,
     poll_clock: PollClock,
     waiters: Waiters,
     listings: Listings,
@@ -125,6 +132,9 @@ impl Leader {
             inbox: VecDeque::new(),
             inbox_bytes: 0,
             answers: Vec::new(),
+            early_answers: Vec::new(),
+            is_combined_early: false,
+            scripts_to_skip: 0,
             waiters: Waiters::default(),
             listings: Listings::default(),
             transfers: Transfers::default(),
@@ -215,6 +225,10 @@ impl Leader {
         if !self.has_backlog {
             self.intake_ms = self.poll_clock.now_ms;
         }
+        if self.waiters.has_ready() {
+            // A direct write has left them.
+            self.wake().map_err(fatal)?;
+        }
         // Before new calls, which could use up every turn.
         self.resume_listings().map_err(fatal)?;
         while !self.is_over_budget()
@@ -225,10 +239,34 @@ impl Leader {
             let answer =
                 self.serve(id, call).or_else(|failure| failure_answer(failure).map(Some))?;
             clients += answer.as_ref().map_or(1, clients_of);
-            self.answers.extend(answer.map(|answer| (id, answer)));
+            let is_early = answer.as_ref().is_some_and(|answer| match answer {
+                Answer::Combined(_) => self.is_combined_early,
+                other => batches::is_early(other),
+            });
+            let answers = if is_early { &mut self.early_answers } else { &mut self.answers };
+            answers.extend(answer.map(|answer| (id, answer)));
             self.wake().map_err(fatal)?;
         }
         Ok(clients)
+    }
+
+    /// The answers of `work` and `turn` that need not wait for the commit.
+    pub fn take_early_answers(&mut self) -> Vec<Answered> {
+        let now_ms = self.poll_clock.now_ms;
+        let encode = |(id, answer)| answered(&mut self.transfers, now_ms, id, &answer);
+        self.early_answers.drain(..).map(encode).collect()
+    }
+
+    /// Whether the next turn has work that a client waits for, or a large patch.
+    #[must_use]
+    pub fn is_turn_awaited(&self) -> bool {
+        !self.inbox.is_empty()
+            || !self.answers.is_empty()
+            || self.waiters.has_ready()
+            || !self.db.pubsub.unlogged.is_empty()
+            || self.invalidations.has_news()
+            || self.db.site.is_named()
+            || self.db.patch_bytes() > MAX_UNAWAITED_BYTES
     }
 
     /// Works for some milliseconds, or for one long command.
@@ -240,7 +278,7 @@ impl Leader {
     ) -> Result<Output, EngineError> {
         self.work(wall_clock_ms, is_full)?;
         self.resume_listings().map_err(fatal)?;
-        let (now, had_calls) = (self.db.now(), !self.answers.is_empty());
+        let (now, had_calls) = (self.db.now(), !self.answers.is_empty() || self.has_changes());
         // A sweep that is behind runs in every turn with calls, to keep up with the writers.
         let is_behind = had_calls && self.sweep_due_ms < self.swept_at_ms;
         if self.db.patch_bytes() > 0 {
@@ -270,12 +308,8 @@ impl Leader {
             self.long_replies.expire(self.intake_ms);
         }
         self.has_backlog = self.has_calls();
-        let answered = |(id, answer): (_, Answer)| Answered {
-            id,
-            bytes: self.transfers.encode(poll_ms, id, &answer),
-            clients: clients_of(&answer),
-        };
-        let answers = self.answers.drain(..).map(answered).collect();
+        let encode = |(id, answer)| answered(&mut self.transfers, poll_ms, id, &answer);
+        let answers = self.answers.drain(..).map(encode).collect();
         self.cost_limit = self.db.cost + TURN_BYTES;
         Ok(Output { patch: self.db.take_patch(fragment_bytes), answers })
     }
@@ -345,7 +379,7 @@ impl Leader {
             Request::Run(batch) if self.listings.blocks(&batch) => {
                 self.listings.push(id, batch).map(|()| None)
             }
-            Request::Run(batch) => self.run(id, &batch),
+            Request::Run(batch) => self.run_for_client(id, &batch),
             Request::Combined(batches) => self.run_combined(id, batches).map(Some),
             Request::More { ticket, from } => {
                 Ok(Some(self.next_reply_part(id, ticket, from as usize)))
@@ -394,6 +428,10 @@ fn advance_time(time: u64, wall_clock_ms: u64) -> u64 {
     if time > wall_clock_ms + MAX_SKEW_MS { wall_clock_ms } else { time.max(wall_clock_ms) }
 }
 
+fn answered(transfers: &mut Transfers, now_ms: u64, id: ProposalId, answer: &Answer) -> Answered {
+    Answered { id, bytes: transfers.encode(now_ms, id, answer), clients: clients_of(answer) }
+}
+
 fn clients_of(answer: &Answer) -> usize {
     match answer {
         Answer::Combined(many) => many.count as usize,
@@ -428,6 +466,7 @@ const MALFORMED: &str = "ERR the partition leader cannot decode the request from
 const MAX_SKEW_MS: u64 = 10_000;
 const SWEEP_EVERY_MS: u64 = 10;
 const TURN_BYTES: usize = 4 * 1024 * 1024;
+const MAX_UNAWAITED_BYTES: usize = 512 * 1024;
 const MAX_INBOX_BYTES: usize = 64 * 1024 * 1024;
 
 /// Until the host sets a limit.

@@ -32,7 +32,7 @@ impl BatchId {
         }
     }
 
-    fn cell(self) -> [u8; 13] {
+    pub fn cell(self) -> [u8; 13] {
         let mut key = [RECEIPT; 13];
         key[1..9].copy_from_slice(&self.lane.0.0.to_be_bytes());
         key[9..].copy_from_slice(&self.lane.1.to_be_bytes());
@@ -59,7 +59,7 @@ impl Leader {
         match answer {
             // Only this leader has the rest of a long reply, so storing the first part is useless.
             Answer::Executed(Executed { count, has_more: true, .. }) => {
-                Answer::Executed(Executed { count: *count, replies: Bytes::new(), has_more: true })
+                Answer::Executed(Executed { count: *count, has_more: true, ..Executed::default() })
                     .put(&mut cell);
             }
             other => other.put(&mut cell),
@@ -98,7 +98,7 @@ impl Leader {
                 false => Bytes::new(),
             };
         }
-        Answer::Executed(Executed { count, replies, has_more })
+        Answer::Executed(Executed { count, replies, has_more, uncommitted_term: None })
     }
 
     pub(super) fn next_reply_part(
@@ -111,7 +111,7 @@ impl Leader {
         match self.long_replies.part(self.poll_clock.now_ms, batch_id, from) {
             Some((replies, has_more)) => {
                 self.db.cost += replies.len();
-                Answer::Executed(Executed { count: 0, replies, has_more })
+                Answer::Executed(Executed { replies, has_more, ..Executed::default() })
             }
             None => Answer::Forgotten,
         }

@@ -13,7 +13,7 @@ use super::packed::PackedCells;
 use crate::cell::{Cell, prefetch};
 use crate::cells;
 use crate::hashing::Seed;
-use crate::header::KEY;
+use crate::header::{KEY, owner_of};
 
 pub(crate) struct Cache {
     pub(super) engine: Arc<dyn Engine>,
@@ -21,6 +21,8 @@ pub(crate) struct Cache {
     shards: Vec<Shard>,
     pub(super) filter: Filter,
     stored_patches: u64,
+    /// The IDs from here on were allocated by the current command, so the engine has no cell of theirs.
+    pub(super) first_new_id: u64,
     /// The sum of the shards' loads, which the host asks for after every task.
     load: usize,
     /// For all shards together.
@@ -67,6 +69,7 @@ impl Cache {
             shards,
             filter,
             stored_patches: 0,
+            first_new_id: u64::MAX,
             load: 0,
             budget_bytes: 1024 * 1024,
         }
@@ -124,6 +127,7 @@ impl Cache {
             Err(absent) => {
                 let (cell, is_used) = match shard.packed.remove(hash, key) {
                     Some(cell) => (cell, true),
+                    None if is_new(key, self.first_new_id) => (Cell::new(key, None), false),
                     None => (fetch(key, &*self.engine, &mut self.filter)?, false),
                 };
                 let slot = Slot { cell, patch: 0, is_used };
@@ -143,6 +147,7 @@ impl Cache {
         let Some(slot) = slots.find_mut(hash, |slot| slot.cell.has_key(key)) else {
             return match packed.find(hash, key) {
                 Some(at) => Some(Some(packed.read(at))),
+                None if is_new(key, self.first_new_id) => Some(None),
                 None => self.filter.rules_out(key).then_some(None),
             };
         };
@@ -182,6 +187,10 @@ impl Cache {
     pub fn bytes(&self) -> usize {
         self.load
     }
+}
+
+fn is_new(key: &[u8], first_new_id: u64) -> bool {
+    owner_of(key).is_some_and(|id| id >= first_new_id)
 }
 
 #[inline(never)]

@@ -8,7 +8,7 @@ use synod_storage::engine::Space;
 
 use super::{ELEMENT_COST, Store};
 use crate::cell::Cell;
-use crate::error::Result;
+use crate::error::{Result, needs_turn};
 
 /// Cells of keys that the engine may lack, each with its patch. They are sorted only when somebody scans.
 #[derive(Default)]
@@ -39,6 +39,9 @@ impl Store {
         to: &[u8],
         max_count: usize,
     ) -> Result<(Vec<Bytes>, Option<Bytes>)> {
+        if self.is_cache_only {
+            return Err(needs_turn());
+        }
         let recent = self.unflushed_keys.recent.drain(..);
         self.unflushed_keys
             .sorted

@@ -39,7 +39,7 @@ pub(crate) struct Store {
     cost_limit: usize,
     /// Whether the per-command limits apply.
     pub has_limits: bool,
-    /// Set during a direct read, which may neither read the engine nor change a cell.
+    /// Set during a direct read or write, which must not read the engine.
     pub is_cache_only: bool,
 }
 
@@ -93,7 +93,7 @@ impl Store {
     /// A splice of one byte. Most edits of a tree are such changes of an item count.
     #[inline(always)]
     pub fn set_page_byte(&mut self, key: &[u8; 9], at: usize, new: u8) -> Result<()> {
-        self.check_change_limit()?;
+        self.check_edit(key)?;
         self.cost += CELL_COST;
         let (slot, _) = self.cache.slot(key)?;
         let byte = slot.cell.byte_mut(at).ok_or_else(too_short)?;
@@ -117,9 +117,18 @@ impl Store {
         self.edit(key, Edit::Splice(span, bytes))
     }
 
+    /// Keeps a cell in memory until the next patch is stored, so that an edit needs no read.
+    pub fn pin(&mut self, key: &[u8]) -> Result<()> {
+        self.check_edit(key)?;
+        self.cache.slot(key)?.0.patch = self.header.patches + 1;
+        Ok(())
+    }
+
     #[inline(always)]
-    fn check_change_limit(&self) -> Result<()> {
-        if self.changed_bytes() > self.settings.change_bytes && self.has_limits {
+    fn check_edit(&mut self, key: &[u8]) -> Result<()> {
+        if self.is_cache_only && self.cache.cached(key).is_none() {
+            return Err(needs_turn());
+        } else if self.changed_bytes() > self.settings.change_bytes && self.has_limits {
             let limit = format!("{} MiB (max-change-bytes)", self.settings.change_bytes >> 20);
             return Err(exceeded(&format!(
                 "a command, script or transaction may change at most {limit}"
@@ -129,7 +138,7 @@ impl Store {
     }
 
     fn edit(&mut self, key: &[u8], edit: Edit<'_>) -> Result<()> {
-        self.check_change_limit()?;
+        self.check_edit(key)?;
         self.cost += match edit {
             Edit::Put(bytes) | Edit::Splice(_, bytes) => CELL_COST + bytes.len() / 2,
             Edit::Delete => CELL_COST,
@@ -177,6 +186,7 @@ impl Store {
         self.undo.shrink_to(RETAINED_BYTES);
         self.undo_starts.clear();
         self.command_start = (self.cost, self.patch.len());
+        self.cache.first_new_id = self.header.next_id;
         self.renew_access_limit();
     }
 

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use synod_base::limits::MAX_WAITING_PROPOSALS;
-use synod_base::{GroupId, Instant, MemoryUse, NodeId, ProposalId, Wire};
+use synod_base::{GroupId, Instant, MemoryUse, NodeId, ProposalId};
 use synod_request::RequestToken;
 use synod_request::groups::{
     BackupCall, Call, CallError, CallResult, ConsensusProtocol, HostReport, LeaderCall, Outcome,
@@ -19,12 +19,10 @@ use synod_request::groups::{
 
 use super::PartitionHost;
 use super::repairs::answer;
-use super::space::Admission;
 use crate::effects::StopReason;
 use crate::kinds::inference;
 use crate::message::Message;
 use crate::replica::Replica;
-use crate::task::Capture;
 use crate::throttle::SMALL_BYTES;
 
 /// The calls that were made on this node.
@@ -51,7 +49,7 @@ struct Waiter {
     token: RequestToken,
     node: NodeId,
     deadline: Instant,
-    /// Set for `Execute`, which does not time out while long commands delay its group.
+    /// Set for `Execute` and `Commit`, which do not time out while long commands delay their group.
     group: Option<GroupId>,
     /// Set when another node reports such a delay.
     delayed_until: Instant,
@@ -142,7 +140,10 @@ impl PartitionHost {
         self.is_in_use = true;
         let may_write = matches!(
             call,
-            Call::Leader { call: LeaderCall::Write(_) | LeaderCall::Execute(_), .. }
+            Call::Leader {
+                call: LeaderCall::Write(_) | LeaderCall::Writes(_) | LeaderCall::Execute(_),
+                ..
+            }
         );
         let extra_age = if may_write { Duration::ZERO } else { READ_WITHOUT_PING };
         let max_age = self.config.timing.election_timeout() + extra_age;
@@ -151,7 +152,8 @@ impl PartitionHost {
             self.peers.check(node);
         }
         // Pipelined writes keep their order, so a small one does not overtake those that wait.
-        let is_write = matches!(call, Call::Leader { call: LeaderCall::Write(_), .. });
+        let is_write =
+            matches!(call, Call::Leader { call: LeaderCall::Write(_) | LeaderCall::Writes(_), .. });
         let first_unsent = self.calls.windows.get(&node).and_then(|window| window.unsent.front());
         let must_wait = is_stale
             || first_unsent
@@ -191,7 +193,9 @@ impl PartitionHost {
         let id = ProposalId { node: self.config.node, start_number, counter };
         let deadline = now + self.config.timing.request_timeout;
         let group = match call {
-            Call::Leader { group, call: LeaderCall::Execute(_) } => Some(group),
+            Call::Leader { group, call: LeaderCall::Execute(_) | LeaderCall::Commit(_) } => {
+                Some(group)
+            }
             _ => None,
         };
         let (delayed_until, window_bytes) = (Instant::ZERO, window_bytes(&call));
@@ -385,75 +389,6 @@ impl PartitionHost {
             replicas: reports.collect(),
         }
     }
-
-    /// `None`: the replica will answer.
-    fn serve_as_leader(
-        &mut self,
-        now: Instant,
-        id: ProposalId,
-        group: GroupId,
-        call: LeaderCall,
-    ) -> Result<Option<Outcome>, CallError> {
-        // A follower wakes too, to find out whether the leader that it names is still alive.
-        self.wake(group);
-        let admission = self.admission_of(group, &call);
-        let replica = self.replicas.get_mut(&group).ok_or(CallError::NoReplica)?;
-        if !replica.is_leader() {
-            return Err(CallError::NotLeader(replica.core.status().leader));
-        }
-        replica.infer_kind(|| inference::from_call(&call));
-        match call {
-            LeaderCall::Write(_) | LeaderCall::Read(_)
-                if self.tasks.blocked.contains_key(&group) =>
-            {
-                Err(CallError::DiskFull)
-            }
-            LeaderCall::Write(command) => {
-                let bytes = command.len();
-                let is_secret = admission == Admission::Full && self.secrets.admit(group, &command);
-                let written =
-                    replica.write(id, command, admission != Admission::Open && !is_secret);
-                written.map_err(|error| admission.explain(error))?;
-                self.space.charge(bytes);
-                self.space.charge_files(replica.files_for(bytes as u64));
-                Ok(None)
-            }
-            LeaderCall::Progress => {
-                Ok(Some(answer(&(replica.applied.index, replica.progress(&self.peers)))))
-            }
-            LeaderCall::Read(query) => replica.read(id, query).map(|()| None),
-            LeaderCall::Execute(call) => {
-                if let Some(refusal) = replica.busy_refusal(now, &call) {
-                    return Ok(Some(Outcome::Answer(refusal)));
-                }
-                self.space.admit_execution(admission, call.len())?;
-                let deadline = now + self.config.timing.request_timeout;
-                replica.execute(deadline, id, call, &mut self.out).map(|()| None)
-            }
-            LeaderCall::Reconfigure(voters)
-                if voters.is_empty() || voters.contains(&NodeId::NONE) =>
-            {
-                Err(CallError::Malformed)
-            }
-            LeaderCall::Reconfigure(voters) => {
-                voters.iter().for_each(|node| self.peers.meet(*node));
-                Ok(Some(match self.storage.has_damaged_files(replica.prefix) {
-                    true => replica.reconfigure_quarantined(&voters, &self.peers),
-                    false => replica.reconfigure(&voters, &self.peers),
-                }))
-            }
-            LeaderCall::IsBusy => Ok(Some(answer(&replica.is_busy(now)))),
-            LeaderCall::Interrupt => Ok(Some(Outcome::Answer(replica.interrupt(now).to_bytes()))),
-            LeaderCall::Pause(backup) => replica.pause(now, Capture { id, backup }).map(|()| None),
-            LeaderCall::Confirm { backup, position } => {
-                replica.confirm(id, backup, position);
-                Ok(None)
-            }
-            LeaderCall::SetConsensus(protocol) => {
-                replica.set_protocol(protocol, &self.peers).map(Some)
-            }
-        }
-    }
 }
 
 /// For so long the connection stays open, and its end shows that the peer has restarted.
@@ -467,12 +402,12 @@ const MAX_WINDOW_BYTES: u64 = 32 * 1024 * 1024;
 
 /// 0 for a call that need not wait.
 fn window_bytes(call: &Call) -> u64 {
-    match call {
-        Call::Leader { call: LeaderCall::Write(body) | LeaderCall::Execute(body), .. }
-            if body.len() > SMALL_BYTES =>
-        {
-            body.len() as u64
+    let bytes = match call {
+        Call::Leader { call: LeaderCall::Write(body) | LeaderCall::Execute(body), .. } => {
+            body.len()
         }
+        Call::Leader { call: LeaderCall::Writes(all), .. } => all.iter().map(|one| one.len()).sum(),
         _ => 0,
-    }
+    };
+    if bytes > SMALL_BYTES { bytes as u64 } else { 0 }
 }

@@ -340,7 +340,7 @@ impl PartitionHost {
         let mut replica = Replica::new(&self.config, core, kind, machine);
         replica.on_appended(&log.entries);
         replica.campaign_if_designated();
-        self.readers.set_slot(group, &replica.read_slot);
+        self.readers.set_slot(group, &replica.slot);
         self.replicas.insert(group, Box::new(replica));
         self.wake(group);
         Ok(())

@@ -10,6 +10,7 @@ mod backups;
 mod calls;
 mod handover;
 mod invariants;
+mod leader_calls;
 mod lifecycle;
 mod liveness;
 mod log_calls;
@@ -367,7 +368,7 @@ impl PartitionHost {
             if replica.has_callers() && !self.awake.contains(&group) && replica.is_leader() {
                 self.awake.insert(group);
             }
-            replica.end_direct_reads();
+            replica.end_direct_access();
             replica.turn(now, &mut self.out)?;
             replica.publish_term(&self.out);
             let outbox = replica.status.outbox.as_ref().filter(|_| replica.is_leader());
@@ -381,9 +382,12 @@ impl PartitionHost {
             }
             if replica.wants_task() {
                 self.tasks.runnable.insert(group);
-            } else if !self.awaits_time {
-                replica.allow_direct_reads(now, self.wall_clock_ms, &self.out);
+            } else {
+                self.allow_direct_access(now, group);
             }
+        }
+        if self.out.closed_bytes > 0 {
+            self.space.on_executed(std::mem::take(&mut self.out.closed_bytes));
         }
         self.out.round.end_turn(now);
         Ok(())
@@ -464,6 +468,9 @@ impl PartitionHost {
     pub fn prepare_stop(&mut self) -> bool {
         let mut waits = !std::mem::replace(&mut self.is_stopping, true);
         for (group, replica) in &mut self.replicas {
+            if !replica.end_early_replies() {
+                self.ready.insert(*group);
+            }
             let voters = replica.membership.voters.clone();
             if replica.is_leader() && replica.transfer_leadership(&voters, &self.peers) {
                 self.awake.insert(*group);

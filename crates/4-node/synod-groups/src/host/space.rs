@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_base::{GroupId, Instant, NodeId};
-use synod_request::groups::{CallError, LeaderCall};
+use synod_request::groups::CallError;
 
 use super::{MEMBER_CHECK_INTERVAL, PartitionHost};
 use crate::message::Message;
@@ -234,9 +234,8 @@ impl PartitionHost {
     }
 
     /// A delivery to a topic passes the quota, because only it can free the backlog that fills the quota.
-    pub(super) fn admission_of(&self, group: GroupId, call: &LeaderCall) -> Admission {
+    pub(super) fn admission_of(&self, group: GroupId, command: &Bytes) -> Admission {
         if self.is_over_quota
-            && let LeaderCall::Write(command) = call
             && let Some(replica) = self.replicas.get(&group)
             && replica.is_delivery(command)
         {

@@ -82,7 +82,7 @@ impl PartitionHost {
         let due = blocked.filter_map(|retry| retry.take_if(|(at, _)| *at <= now));
         tasks.extend(due.map(|(_, task)| Task::of_replica(task)));
         tasks.extend(self.tasks.closing.drain(..).map(Task::of_replica));
-        let mut runnable = std::mem::take(&mut self.tasks.runnable);
+        let (mut runnable, mut waiting) = (std::mem::take(&mut self.tasks.runnable), Vec::new());
         runnable.retain(|group| {
             let is_full = self.admission(*group) == Admission::Full;
             let room_bytes = self.execution_room(*group);
@@ -90,10 +90,34 @@ impl PartitionHost {
             replica.limit_memory(self.memory_limits);
             let time_ms = (!self.awaits_time).then_some(self.wall_clock_ms);
             let task = replica.start_task(now, time_ms, is_full, room_bytes, self.out.format);
+            waiting.extend(task.is_none().then_some(*group));
             tasks.extend(task.map(Task::of_replica));
+            if replica.can_close_batch() {
+                self.ready.insert(*group);
+            }
             replica.wants_task() && !self.awaits_time
         });
+        // Their batches wait for further clients, which can also join directly.
+        waiting.into_iter().for_each(|group| self.allow_direct_access(now, group));
         self.tasks.runnable = runnable;
+    }
+
+    /// Lends the partition of a replica that starts no task to this node's connections, if it may.
+    pub(super) fn allow_direct_access(&mut self, now: Instant, group: GroupId) {
+        if self.awaits_time {
+            return;
+        }
+        // Only the ticks of a group that is awake close a batch that nobody waits for.
+        let may_write =
+            self.replicas.get(&group).is_some_and(|replica| replica.has_direct_writes())
+                && !self.is_stopping
+                && self.awake.contains(&group)
+                && self.admission(group) == Admission::Open
+                && self.execution_room(group) >= DIRECT_WRITE_ROOM_BYTES;
+        if let Some(replica) = self.replicas.get_mut(&group) {
+            let writer = may_write.then_some(self.config.start_number);
+            replica.allow_direct_access(now, self.wall_clock_ms, writer, &self.out);
+        }
     }
 
     /// The number of replicas that have committed data which the disk has refused.
@@ -151,3 +175,6 @@ impl PartitionHost {
         Ok(())
     }
 }
+
+/// More than direct writes add to one batch.
+const DIRECT_WRITE_ROOM_BYTES: u64 = 4 * 1024 * 1024;

@@ -45,11 +45,14 @@ impl PartitionHost {
     }
 
     pub(super) fn count_call(&mut self, origin: NodeId, call: &Call) {
-        if let Call::Leader { group, call } = call
-            && matches!(call, LeaderCall::Write(_) | LeaderCall::Read(_) | LeaderCall::Execute(_))
-            && let Some(replica) = self.replicas.get_mut(group)
-        {
-            replica.placement.origins.count(origin, 1);
+        let Call::Leader { group, call } = call else { return };
+        let count = match call {
+            LeaderCall::Write(_) | LeaderCall::Read(_) | LeaderCall::Execute(_) => 1,
+            LeaderCall::Writes(commands) => commands.len() as u32,
+            _ => return,
+        };
+        if let Some(replica) = self.replicas.get_mut(group) {
+            replica.placement.origins.count(origin, count);
         }
     }
 

@@ -8,12 +8,12 @@ use synod_base::{Decoder, LogStart, ProposalId, Wire};
 use synod_keyspace::{Answered, Cells, Leader, Output, adapt_restored, busy, export};
 use synod_request::groups::{CallError, PartitionKind};
 use synod_request::rows::{Answer, Command, Summary};
-use synod_resp::partition::Call;
+use synod_resp::partition::{Call, DirectCall};
 use synod_storage::engine::{Engine, EngineError, WriteBatch};
 
 use crate::partition::{
-    ApplyError, Batching, BusyRules, Execution, HeldReply, Kind, LeaderInput, MemoryLimits,
-    OpenContext, Partition, PartitionStatus,
+    ApplyError, Batching, BusyRules, DirectExecution, DirectInput, Execution, HeldReply, Kind,
+    LeaderInput, MemoryLimits, OpenContext, Partition, PartitionStatus,
 };
 
 pub(super) const KIND: Kind = Kind {
@@ -28,12 +28,14 @@ struct RedisPartition {
     cells: Cells,
     /// The state ahead of the log, for one term.
     leader: Option<Leader>,
+    /// `execute` has kept the batch open, and left work for the leader's turn.
+    needs_turn: bool,
 }
 
 impl Partition for RedisPartition {
     fn open(context: OpenContext) -> Result<Self, EngineError> {
         let cells = Cells::load(context.engine.clone(), context.applied, context.seed)?;
-        Ok(RedisPartition { context, cells, leader: None })
+        Ok(RedisPartition { context, cells, leader: None, needs_turn: false })
     }
 
     /// The creator of a table sends `Own` to each partition. Here it only proves that the group commits.
@@ -102,15 +104,22 @@ impl Partition for RedisPartition {
         leader.on_voters(voter_count);
         leader.limit_patch(input.room_bytes);
         input.lost_nodes.into_iter().for_each(|node| leader.on_node_lost(node));
+        let call_count = input.calls.len();
         for (id, call) in input.calls {
             if !leader.take(id, call) {
                 execution.rejected.push((id, CallError::Overloaded));
             }
         }
         execution.client_count = leader.work(wall_clock_ms, is_disk_full)?;
+        execution.early_replies = held(leader.take_early_answers());
+        let is_unawaited = !input.is_awaited
+            && call_count > 0
+            && execution.early_replies.len() == call_count
+            && !leader.is_turn_awaited();
         let needs_round = voter_count > 1 || leader.has_changes();
         execution.is_open = match input.batching {
             _ if leader.has_calls() => false,
+            _ if is_unawaited && leader.has_changes() => true,
             Batching::Close => false,
             Batching::AwaitClients(expected) => needs_round && execution.client_count < expected,
             Batching::KeepOpen => true,
@@ -118,13 +127,35 @@ impl Partition for RedisPartition {
         if !execution.is_open {
             let Output { patch, answers } =
                 leader.turn(wall_clock_ms, is_disk_full, ENTRY_BYTES)?;
-            let held =
-                |Answered { id, bytes, clients }| HeldReply { id, bytes, client_count: clients };
-            execution.entries = patch;
-            execution.replies = answers.into_iter().map(held).collect();
+            (execution.entries, execution.replies) = (patch, held(answers));
+            execution.early_replies.append(&mut held(leader.take_early_answers()));
         }
+        (execution.has_open_changes, execution.is_unawaited) = (leader.has_changes(), is_unawaited);
         execution.has_backlog = leader.has_calls();
+        self.needs_turn = execution.is_open;
         Ok(execution)
+    }
+
+    fn execute_directly(
+        &mut self,
+        request: &mut dyn Any,
+        input: &DirectInput,
+    ) -> Option<DirectExecution> {
+        let (leader, DirectCall { call, executed }) =
+            (self.leader.as_mut()?, request.downcast_mut()?);
+        leader.on_format(input.format);
+        leader.on_voters(input.voter_count);
+        *executed = leader.execute_directly(input.caller, call, input.wall_clock_ms)?;
+        let is_early = executed.uncommitted_term.is_some();
+        Some(DirectExecution { has_changes: leader.has_changes(), is_early })
+    }
+
+    fn can_close_batch(&self) -> bool {
+        !self.needs_turn && self.leader.as_ref().is_some_and(Leader::has_only_patch)
+    }
+
+    fn close_batch(&mut self) -> Vec<Bytes> {
+        self.leader.as_mut().map(|leader| leader.take_patch(ENTRY_BYTES)).unwrap_or_default()
     }
 
     fn step_down(&mut self) -> Vec<ProposalId> {
@@ -170,6 +201,11 @@ impl Partition for RedisPartition {
             next_expiry_ms: None,
         }
     }
+}
+
+fn held(answers: Vec<Answered>) -> Vec<HeldReply> {
+    let reply = |Answered { id, bytes, clients }| HeldReply { id, bytes, client_count: clients };
+    answers.into_iter().map(reply).collect()
 }
 
 /// A larger patch is split over several entries.

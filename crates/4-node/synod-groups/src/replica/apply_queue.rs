@@ -7,6 +7,7 @@ use bytes::Bytes;
 use synod_base::{Instant, LogIndex, NodeId, ProposalId};
 use synod_request::groups::CallError;
 
+use crate::caller::ids_of;
 use crate::outbox::Outbox;
 use crate::task::{CommittedEntry, TaskInput};
 
@@ -78,7 +79,7 @@ impl ApplyQueue {
     pub fn abandon(self, out: &mut Outbox) {
         for item in self.items {
             match item {
-                Item::Entry(entry) => out.reject(entry.callers, CallError::Unknown),
+                Item::Entry(entry) => out.reject(ids_of(entry.callers), CallError::Unknown),
                 Item::Query(id, _) => out.reject([id], CallError::NotLeader(NodeId::NONE)),
             }
         }

@@ -23,7 +23,7 @@ pub(super) struct Pause {
 impl Replica {
     /// On the leader: pauses, and captures the state once all proposals are applied.
     pub fn pause(&mut self, now: Instant, capture: Capture) -> Result<(), CallError> {
-        if self.pause.is_some() {
+        if self.pause.is_some() || !self.end_early_replies() {
             return Err(CallError::Overloaded);
         }
         self.capture(capture)?;

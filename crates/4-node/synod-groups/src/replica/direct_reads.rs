@@ -1,31 +1,18 @@
-//! Direct reads: an idle leader puts its partition into a [`ReadSlot`], where connections on any thread read
-//! it without a turn or a task.
+//! Direct reads: connections on any thread read an idle leader's partition in its [`Slot`].
 //!
-//! The replica takes the partition back before each of its turns and tasks, and nothing else changes its
-//! state or sends its messages. So while the partition is in the slot, it has every acknowledged write and no
-//! uncommitted one, unless the leader has a successor without having voted for it. A sole voter or a lease
-//! rules that out. Otherwise a follower must confirm the term (`peer_reads.rs`).
+//! The partition then has every acknowledged write and no uncommitted one, unless the leader has a successor
+//! without having voted for it. A sole voter or a lease rules that out. Otherwise a follower must confirm the
+//! term (`peer_reads.rs`). After a direct write, the partition itself declines reads.
 
 use std::any::Any;
-use std::ops::Range;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use synod_base::{Instant, NodeId, Term, lock};
 use synod_consensus::Role;
 
 use super::Replica;
+use super::slot::{Loan, Period, Slot};
 use crate::outbox::Outbox;
-use crate::partition::Partition;
-use crate::peer_reads::Published;
-
-/// What a replica shares with the connections of its node.
-#[derive(Default)]
-pub(crate) struct ReadSlot {
-    /// Empty unless the replica allows direct reads.
-    readable: Mutex<Option<Readable>>,
-    pub published: Mutex<Published>,
-}
 
 /// Who shows that the leader has no successor.
 #[derive(Clone, Copy)]
@@ -37,22 +24,19 @@ pub(crate) enum Access {
     ForwardedBy(NodeId),
 }
 
-struct Readable {
-    partition: Box<dyn Partition>,
+pub(super) struct ReadPermit {
     term: Term,
     /// The leader is not the sole voter and holds no lease.
     needs_follower: bool,
     /// Each forms a majority with the leader.
     followers: [Option<NodeId>; 2],
-    until: Instant,
-    /// The same period in cluster time. A wall clock outside it is wrong or has jumped.
-    cluster_time_ms: Range<u64>,
+    period: Period,
     read_count: u32,
     /// In the order of `followers`.
     forwarded_counts: [u32; 2],
 }
 
-impl ReadSlot {
+impl Slot {
     /// Returns the answer with the term in which it was read.
     pub fn read(
         &self,
@@ -61,26 +45,22 @@ impl ReadSlot {
         read_clocks: impl FnOnce() -> (Instant, Duration),
     ) -> Option<(Term, Vec<u8>)> {
         // Under contention, batches serve the connections better than a queue at this lock.
-        let mut slot = self.readable.try_lock().ok()?;
-        let readable = slot.as_mut()?;
-        let position = |node: NodeId| readable.followers.iter().position(|own| *own == Some(node));
+        let mut loan = self.loan.try_lock().ok()?;
+        let Loan { partition, reads: Some(permit), .. } = loan.as_mut()? else { return None };
+        let position = |node: NodeId| permit.followers.iter().position(|one| *one == Some(node));
         let count = match access {
-            Access::Alone if readable.needs_follower => return None,
+            Access::Alone if permit.needs_follower => return None,
             Access::ConfirmedBy(node) if position(node).is_none() => return None,
-            Access::Alone | Access::ConfirmedBy(_) => &mut readable.read_count,
+            Access::Alone | Access::ConfirmedBy(_) => &mut permit.read_count,
             Access::ForwardedBy(node) => {
                 let index = position(node)?;
-                &mut readable.forwarded_counts[index]
+                &mut permit.forwarded_counts[index]
             }
         };
         let (now, wall_clock) = read_clocks();
-        let wall_clock_ms = wall_clock.as_millis() as u64;
-        if now >= readable.until || !readable.cluster_time_ms.contains(&wall_clock_ms) {
-            return None;
-        }
-        let answer = readable.partition.read_directly(request, wall_clock_ms)?;
+        let answer = partition.read_directly(request, permit.period.admit(now, wall_clock)?)?;
         *count += 1;
-        Some((readable.term, answer))
+        Some((permit.term, answer))
     }
 }
 
@@ -93,7 +73,7 @@ impl Replica {
         let status = self.core.status();
         let (is_leader, partners) =
             (status.role == Role::Leader, self.majority_partners(status.term, out));
-        let mut published = lock(&self.read_slot.published);
+        let mut published = lock(&self.slot.published);
         (published.term, published.is_leader) = (Some(status.term), is_leader);
         published.peers = match is_leader {
             // Only an ordinary read obtains a lease.
@@ -116,57 +96,42 @@ impl Replica {
         [others.next(), others.next()]
     }
 
-    /// Called at the end of its turn. It does nothing unless the replica is an idle leader.
-    pub fn allow_direct_reads(&mut self, now: Instant, cluster_time_ms: u64, out: &Outbox) {
-        let is_current =
-            !self.is_task_running() && !self.must_step_down && self.is_ahead_of_apply_queue();
-        if !self.kind.has_direct_reads || !is_current || self.has_callers() {
-            return;
+    /// `None` unless the replica is an idle leader.
+    pub(super) fn permit_reads(
+        &self,
+        now: Instant,
+        cluster_time_ms: u64,
+        out: &Outbox,
+    ) -> Option<ReadPermit> {
+        if self.has_callers() {
+            return None;
         }
         let (applied, status) = (self.applied.index, self.core.status());
         if status.role != Role::Leader || applied != status.last_index {
-            return;
+            return None;
         }
         let followers = self.majority_partners(status.term, out);
         let needs_no_round =
             |period: &Duration| self.core.local_read_index(now + *period) == Some(applied);
         let period_alone = PERIODS.into_iter().find(needs_no_round);
-        let period = period_alone.unwrap_or(PERIODS[0]);
-        if (period_alone.is_some() || followers != [None; 2])
-            && let Some(partition) = self.machine.as_mut().and_then(|own| own.partition.take())
-        {
-            *lock(&self.read_slot.readable) = Some(Readable {
-                partition,
-                term: status.term,
-                needs_follower: period_alone.is_none(),
-                followers,
-                until: now + period,
-                cluster_time_ms: cluster_time_ms..cluster_time_ms + period.as_millis() as u64,
-                read_count: 0,
-                forwarded_counts: [0; 2],
-            });
-        }
+        (period_alone.is_some() || followers != [None; 2]).then(|| ReadPermit {
+            term: status.term,
+            needs_follower: period_alone.is_none(),
+            followers,
+            period: Period::new(now, cluster_time_ms, period_alone.unwrap_or(Period::LONGEST)),
+            read_count: 0,
+            forwarded_counts: [0; 2],
+        })
     }
 
-    /// Takes the partition back. It waits for at most one read, which is short and uses only memory.
-    pub fn end_direct_reads(&mut self) {
-        let Some(machine) = self.machine.as_mut().filter(|own| own.partition.is_none()) else {
-            return;
-        };
-        // Like a panic in a task, one in a read ends the node, because the state may be half updated.
-        let readable = self.read_slot.readable.lock().expect("no direct read has panicked").take();
-        let Readable { partition, read_count, followers, forwarded_counts, .. } =
-            readable.expect("the partition is in the slot");
-        machine.partition = Some(partition);
-        let forwarded = followers.into_iter().flatten().zip(forwarded_counts);
-        for (origin, count) in forwarded.chain([(self.me, read_count)]).filter(|one| one.1 > 0) {
-            self.idle_ticks = 0;
-            self.call_count += u64::from(count);
-            self.placement.origins.count(origin, count);
+    pub(super) fn on_direct_reads(&mut self, permit: &ReadPermit) {
+        let forwarded = permit.followers.into_iter().flatten().zip(permit.forwarded_counts);
+        for (origin, count) in forwarded.chain([(self.me, permit.read_count)]) {
+            self.count_direct_requests(origin, count);
         }
     }
 }
 
-/// The first outlasts a tick, which renews it. The others use the end of a lease.
+/// The shorter ones use the end of a lease.
 const PERIODS: [Duration; 3] =
-    [Duration::from_millis(50), Duration::from_millis(10), Duration::from_millis(2)];
+    [Period::LONGEST, Duration::from_millis(10), Duration::from_millis(2)];

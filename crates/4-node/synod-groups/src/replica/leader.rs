@@ -3,17 +3,21 @@
 //! The replies of a batch are sent when its entries are committed. Replies without entries are sent
 //! when a read barrier that started after them has confirmed leadership, and every entry that they may
 //! have seen is committed. Neither waits for the partition, which may already be running the next call.
+//!
+//! With asynchronous commit, replies leave at once while the [`Tail`] allows that, and a tick closes the batch.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
 use synod_base::limits::MAX_ENTRY_BYTES;
-use synod_base::{Instant, Interrupt, LogIndex, NodeId, ProposalId, Term};
+use synod_base::{Instant, Interrupt, LogIndex, NodeId, ProposalId, Term, Wire};
 use synod_consensus::Core;
-use synod_request::groups::{CallError, Outcome};
+use synod_request::groups::{CallError, CallResult, Outcome};
 
+use super::direct_writes::DirectWrites;
 use super::linger::Linger;
+use super::tail::Tail;
 use crate::outbox::Outbox;
 use crate::partition::{Batching, BusyRules, Execution, HeldReply};
 
@@ -34,8 +38,19 @@ pub(super) struct LeaderState {
     delayed_until: Instant,
     /// The queue has been checked for calls to refuse during this execution. Later ones are on arrival.
     has_refused: bool,
-    /// As of the last [`Execution`].
+    /// Requests were executed since the last batch was closed.
     is_open: bool,
+    /// The open batch should be closed soon.
+    is_awaited: bool,
+    /// The number of the open batch, or of the next.
+    pub batch_number: u64,
+    /// The replies of the open batch that the partition does not keep: to `Commit`, and early ones that must
+    /// wait after all.
+    open_replies: Vec<HeldReply>,
+    /// The connections that wait for the open batch after a direct write.
+    direct_clients: usize,
+    pub tail: Tail,
+    /// As of the last [`Execution`].
     has_backlog: bool,
     linger: Linger,
     /// The rest of a batch's entries, and the replies that wait for the last of them.
@@ -131,9 +146,54 @@ impl LeaderState {
 
     /// Whether [`LeaderState::next_batching`] should be called without waiting for an event.
     pub fn wants_task(&self, core: &dyn Core, awaits_round: bool) -> bool {
-        (self.has_input() || (self.is_open && !awaits_round))
-            && !self.is_proposing()
-            && core.proposal_room() >= MAX_ENTRY_BYTES
+        (self.has_input() || (self.is_awaited && !awaits_round)) && self.can_execute(core)
+    }
+
+    pub fn can_execute(&self, core: &dyn Core) -> bool {
+        !self.is_proposing() && core.proposal_room() >= MAX_ENTRY_BYTES
+    }
+
+    /// Whether the partition has nothing to do but close its batch.
+    pub fn only_awaits_close(&self) -> bool {
+        self.is_awaited && !self.has_input()
+    }
+
+    /// Whether the next execution should close its batch even if all its calls have early replies.
+    pub fn wants_close(&self) -> bool {
+        self.is_awaited || self.is_due || !self.lost_nodes.is_empty()
+    }
+
+    pub fn has_calls(&self) -> bool {
+        !self.calls.is_empty()
+    }
+
+    /// Answers the call when all that was executed so far is committed.
+    pub fn await_commit(&mut self, id: ProposalId) {
+        self.open_replies.push(HeldReply { id, bytes: true.to_bytes(), client_count: 0 });
+        (self.is_open, self.is_awaited) = (true, true);
+    }
+
+    pub fn on_direct_writes(&mut self, writes: &DirectWrites) {
+        self.is_open = true;
+        self.direct_clients += writes.waiting_count as usize;
+        self.linger.on_executed(writes.waiting_count as usize);
+        writes.first_change_at.into_iter().for_each(|at| self.tail.on_change(at));
+        if writes.early_count > 0 {
+            self.tail.on_early_reply();
+        }
+    }
+
+    /// Returns whether the log has every acknowledged write.
+    pub fn end_early_replies(&mut self) -> bool {
+        self.is_awaited = self.is_open;
+        self.tail.suspend()
+    }
+
+    /// No batch stays open beyond a tick. Returns whether there is one to close.
+    pub fn tick(&mut self) -> bool {
+        self.tail.tick();
+        self.is_awaited = self.is_open;
+        self.is_open
     }
 
     /// Decides whether the partition executes now, and how. `None` while an open batch waits for calls.
@@ -174,8 +234,14 @@ impl LeaderState {
     }
 
     /// Returns the replies that need a read barrier, because they have no entry.
-    pub fn on_executed(&mut self, now: Instant, execution: Execution) -> Vec<HeldReply> {
-        let Execution { entries, replies, client_count, is_open, has_backlog, .. } = execution;
+    pub fn on_executed(
+        &mut self,
+        now: Instant,
+        execution: Execution,
+        may_reply_early: bool,
+        out: &mut Outbox,
+    ) -> Vec<HeldReply> {
+        let Execution { entries, mut replies, client_count, is_open, has_backlog, .. } = execution;
         assert!(!is_open || entries.len() + replies.len() == 0, "an open batch has no output");
         assert!(entries.iter().all(|entry| entry.len() <= MAX_ENTRY_BYTES), "an entry is too long");
         (self.is_executing, self.is_open, self.has_backlog) = (false, is_open, has_backlog);
@@ -183,14 +249,44 @@ impl LeaderState {
             self.delayed_until = now + REPLICATION_GRACE;
         }
         self.linger.on_executed(client_count);
+        if execution.has_open_changes || !entries.is_empty() {
+            self.tail.on_change(self.started_at);
+        }
+        if !execution.early_replies.is_empty() {
+            self.on_early_replies(now, execution.early_replies, may_reply_early, out);
+        }
+        let has_waiters = !execution.is_unawaited || !self.open_replies.is_empty();
+        self.is_awaited = is_open && (self.is_awaited || has_waiters);
         if !is_open {
             self.linger.on_closed();
+            self.batch_number += 1;
+            let direct_clients = std::mem::take(&mut self.direct_clients);
+            if let Some(first) = self.open_replies.first_mut() {
+                first.client_count += direct_clients;
+            }
+            replies.append(&mut self.open_replies);
         }
         if entries.is_empty() {
             return replies;
         }
         (self.unproposed, self.unproposed_replies) = (entries.into(), replies);
         Vec::new()
+    }
+
+    /// Without uncommitted changes they wait, so that a read is as current as with synchronous commit.
+    fn on_early_replies(
+        &mut self,
+        now: Instant,
+        mut replies: Vec<HeldReply>,
+        may_leave: bool,
+        out: &mut Outbox,
+    ) {
+        if may_leave && !self.tail.is_empty() && self.tail.allows_early_replies(now) {
+            self.tail.on_early_reply();
+            out.answers.extend(replies.into_iter().map(answer));
+        } else {
+            self.open_replies.append(&mut replies);
+        }
     }
 
     /// Proposes one entry per turn, so that no write of the shared WAL takes long.
@@ -201,7 +297,9 @@ impl LeaderState {
             core.propose(vec![entry]).expect("a leader with room accepts a proposal");
             if self.unproposed.is_empty() {
                 let replies = std::mem::take(&mut self.unproposed_replies);
-                self.hold(core.status().last_index, replies);
+                let last = core.status().last_index;
+                self.hold(last, replies);
+                self.tail.on_logged(last);
             } else {
                 self.delayed_until = now + REPLICATION_GRACE;
             }
@@ -213,9 +311,9 @@ impl LeaderState {
     }
 
     pub fn release(&mut self, committed: LogIndex, out: &mut Outbox) {
+        self.tail.on_committed(committed);
         for (_, replies) in self.held.extract_if(.., |(index, _)| *index <= committed) {
             self.linger.on_replies(replies.iter().map(|reply| reply.client_count).sum());
-            let answer = |reply: HeldReply| (reply.id, Ok(Outcome::Answer(reply.bytes)));
             out.answers.extend(replies.into_iter().map(answer));
         }
     }
@@ -224,7 +322,8 @@ impl LeaderState {
     pub fn end(self, leader: NodeId, out: &mut Outbox) {
         out.reject(self.calls.into_iter().map(|(_, id, _)| id), CallError::NotLeader(leader));
         let held = self.held.into_iter().flat_map(|(_, replies)| replies);
-        out.reject(held.chain(self.unproposed_replies).map(|reply| reply.id), CallError::Unknown);
+        let all = held.chain(self.unproposed_replies).chain(self.open_replies);
+        out.reject(all.map(|reply| reply.id), CallError::Unknown);
     }
 
     /// While it is, no other entry may be proposed.
@@ -258,12 +357,18 @@ impl LeaderState {
 
     pub fn check(&self, last_index: LogIndex) {
         assert_eq!(self.call_bytes, self.calls.iter().map(|(.., call)| call.len()).sum());
+        assert!(self.is_awaited || self.open_replies.is_empty(), "replies would wait for a tick");
+        assert!(self.is_open || !self.is_awaited, "a closed batch is awaited");
         assert!(self.is_proposing() || self.unproposed_replies.is_empty(), "replies were lost");
         assert!(
             self.held.iter().all(|(index, _)| *index <= last_index),
             "held for a missing entry"
         );
     }
+}
+
+fn answer(reply: HeldReply) -> (ProposalId, CallResult) {
+    (reply.id, Ok(Outcome::Answer(reply.bytes)))
 }
 
 const LONG_EXECUTION: Duration = Duration::from_millis(100);

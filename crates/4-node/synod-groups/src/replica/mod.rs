@@ -7,6 +7,7 @@ mod apply_queue;
 mod capture;
 mod confirmation;
 mod direct_reads;
+mod direct_writes;
 mod hold;
 mod lag;
 mod lazy_apply;
@@ -14,13 +15,16 @@ mod leader;
 mod linger;
 mod placement;
 mod reconfigure;
+mod slot;
+mod tail;
 mod tasks;
 mod thrifty;
 mod turn;
 mod unapplied;
 mod writes;
 
-pub(crate) use direct_reads::{Access, ReadSlot};
+pub(crate) use direct_reads::Access;
+pub(crate) use slot::Slot;
 
 use std::sync::Arc;
 
@@ -30,9 +34,10 @@ use synod_base::{
     Entry, EntryKind, GroupId, HardState, Instant, LogIndex, LogStart, NodeId, ProposalId, Term,
 };
 use synod_consensus::{Core, Membership, Role};
-use synod_request::groups::{CallError, PartitionKind, ReplicaReport};
+use synod_request::groups::{CallError, Outcome, PartitionKind, ReplicaReport};
 
 use crate::barrier::Barrier;
+use crate::caller::Caller;
 use crate::config::HostConfig;
 use crate::marks::Marks;
 use crate::outbox::{Durable, Outbox};
@@ -71,7 +76,7 @@ pub(crate) struct Replica {
     pub marks: Marks,
     pub thrifty: ThriftyQuorum,
     pub placement: Placement,
-    pub read_slot: Arc<ReadSlot>,
+    pub slot: Arc<Slot>,
 
     group: GroupId,
     me: NodeId,
@@ -79,6 +84,8 @@ pub(crate) struct Replica {
     is_kind_known: bool,
     /// `None` while the executor has the task.
     machine: Option<Box<StateMachine>>,
+    /// The partition is in the slot, and the replica had nothing to do when it lent it.
+    is_lent_idle: bool,
     /// The partition has yet to learn that its term as leader has ended.
     must_step_down: bool,
     /// The partition's timer has asked for a task.
@@ -138,12 +145,13 @@ impl Replica {
             marks: Marks::default(),
             thrifty: ThriftyQuorum::default(),
             placement: Placement::default(),
-            read_slot: Arc::default(),
+            slot: Arc::default(),
             group: machine.group,
             me: config.node,
             kind,
             is_kind_known: record.kind.is_some(),
             machine: Some(machine),
+            is_lent_idle: false,
             must_step_down: false,
             is_due: false,
             unrecorded_change: None,
@@ -162,17 +170,36 @@ impl Replica {
         }
     }
 
-    pub fn write(
+    /// Queues a command that has passed [`Replica::check_command`].
+    pub fn write(&mut self, id: ProposalId, command: Bytes) -> Result<(), CallError> {
+        self.writes.push(Caller { id, checks: None }, command).inspect(|()| self.call_count += 1)
+    }
+
+    /// Queues the commands whose checks have passed. `None` if there are any, and the answer comes later.
+    pub fn write_all(
         &mut self,
         id: ProposalId,
-        command: Bytes,
-        is_full: bool,
-    ) -> Result<(), CallError> {
+        commands: &[Bytes],
+        checks: Vec<Result<(), CallError>>,
+    ) -> Result<Option<Outcome>, CallError> {
+        let passed = commands.iter().zip(&checks).filter(|(_, check)| check.is_ok());
+        let payload = Vec::from_iter(passed.map(|(command, _)| &command[..])).concat();
+        let caller = Caller { id, checks: Some(checks) };
+        if caller.command_count() == 0 {
+            return Ok(Some(caller.outcome(&mut std::iter::empty())));
+        } else if payload.len() > self.kind.max_command_bytes {
+            return Err(CallError::Malformed);
+        }
+        self.writes.push(caller, payload.into())?;
+        self.call_count += commands.len() as u64;
+        Ok(None)
+    }
+
+    pub fn check_command(&self, command: &Bytes, is_full: bool) -> Result<(), CallError> {
         if command.len() > self.kind.max_command_bytes {
             return Err(CallError::Malformed);
         }
-        (self.kind.check_command)(&command, is_full)?;
-        self.writes.push(id, command).inspect(|()| self.call_count += 1)
+        (self.kind.check_command)(command, is_full)
     }
 
     pub fn read(&mut self, id: ProposalId, query: Bytes) -> Result<(), CallError> {

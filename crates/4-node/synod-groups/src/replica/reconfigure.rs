@@ -74,6 +74,7 @@ impl Replica {
         match self.membership.all().into_iter().find(|node| !peers.knows_paxos(*node)) {
             Some(node) if peers.is_alive(node) => Err(CallError::OutdatedNode(node)),
             Some(_) => Err(CallError::Unreachable),
+            None if !self.end_early_replies() => Ok(Outcome::InProgress),
             None => {
                 let change = MembershipChange::of(vec![MemberChange::SetProtocol(protocol)]);
                 let _accepted = self.core.propose_change(&change);
@@ -92,12 +93,18 @@ impl Replica {
             && self.pause.is_none()
     }
 
-    /// Transfers to the first of these voters that has caught up. Returns whether there is one.
+    /// Transfers to the first of these voters that has caught up. Returns whether there is one. The caller
+    /// repeats this for as long as the replica leads.
     pub fn transfer_leadership(&mut self, candidates: &[NodeId], peers: &Peers) -> bool {
         let target = candidates
             .iter()
             .find(|target| **target != self.me && self.is_caught_up(**target, peers));
-        target.inspect(|target| self.core.transfer_leader(**target)).is_some()
+        if let Some(target) = target
+            && self.end_early_replies()
+        {
+            self.core.transfer_leader(*target);
+        }
+        target.is_some()
     }
 
     /// Whether it is reachable, has the last membership change, and lacks few entries.

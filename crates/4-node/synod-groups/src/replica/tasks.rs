@@ -32,13 +32,14 @@ impl Replica {
 
     /// Returns whether the partition's timers need a task, or a hold may have to end.
     pub fn tick_partition(&mut self, wall_clock_ms: u64) -> bool {
-        self.end_direct_reads();
+        self.end_direct_access();
         let partition = self.machine.as_mut().and_then(|machine| machine.partition.as_mut());
         if partition.is_some_and(|partition| partition.tick(wall_clock_ms)) {
             self.is_due = true;
             self.leader.iter_mut().for_each(|leader| leader.is_due = true);
         }
-        self.is_due || self.is_held()
+        let has_open_batch = self.leader.as_mut().is_some_and(|leader| leader.tick());
+        self.is_due || has_open_batch || self.is_held()
     }
 
     /// Whether it needs a part of the memory for caches and buffers.
@@ -47,7 +48,7 @@ impl Replica {
     }
 
     pub fn limit_memory(&mut self, limits: MemoryLimits) {
-        self.end_direct_reads();
+        self.end_direct_access();
         let partition = self.machine.as_mut().and_then(|machine| machine.partition.as_mut());
         partition.into_iter().for_each(|partition| partition.limit_memory(limits));
     }
@@ -74,13 +75,18 @@ impl Replica {
     }
 
     pub fn wants_task(&self) -> bool {
-        !self.is_task_running() && (self.needs_apply() || self.wants_execution())
+        !self.is_task_running()
+            && (self.needs_apply() || (self.wants_execution() && !self.can_close_batch()))
     }
 
     /// Whether its last turn left it idle, and it now needs a task only to execute calls.
     pub fn is_idle_with_new_calls(&self) -> bool {
-        let allows_direct_reads = self.machine.as_ref().is_some_and(|own| own.partition.is_none());
-        allows_direct_reads && !self.needs_apply() && self.wants_execution() && self.is_leader()
+        let has_calls = self.leader.as_ref().is_some_and(|leader| leader.has_calls());
+        self.is_lent_idle
+            && has_calls
+            && !self.needs_apply()
+            && self.wants_execution()
+            && self.is_leader()
     }
 
     /// `None` if there is nothing to do, or if an open batch waits for more calls.
@@ -92,7 +98,7 @@ impl Replica {
         room_bytes: u64,
         format: FormatVersion,
     ) -> Option<ReplicaTask> {
-        self.end_direct_reads();
+        self.end_direct_access();
         let needs_apply = self.needs_apply();
         let limit = self.apply_limit();
         let input = &mut self.machine.as_mut()?.input;
@@ -138,7 +144,7 @@ impl Replica {
     /// Ends a replica that was removed, or replaced by a snapshot. Returns its last task.
     /// `blocked` is its unfinished task, if it has one.
     pub fn close(mut self, blocked: Option<ReplicaTask>, out: &mut Outbox) -> ReplicaTask {
-        self.end_direct_reads();
+        self.end_direct_access();
         let machine = self.machine.take().or(blocked.map(|task| task.0));
         let mut machine = machine.expect("a replica is closed between tasks");
         machine.input.capture = None;
@@ -149,7 +155,7 @@ impl Replica {
 
     /// Rejects the calls that wait for this replica.
     pub fn abandon(mut self, out: &mut Outbox) {
-        self.end_direct_reads();
+        self.end_direct_access();
         self.step_down(NodeId::NONE, out);
         self.writes.abandon(out);
         self.apply_queue.abandon(out);
@@ -164,7 +170,7 @@ impl Replica {
     }
 
     /// A leader starts when it has committed an entry of its term, and with it all earlier ones.
-    fn wants_execution(&self) -> bool {
+    pub(super) fn wants_execution(&self) -> bool {
         self.leader.as_ref().filter(|_| self.pause.is_none()).is_some_and(|leader| {
             leader.term == self.applied.term && leader.wants_task(&*self.core, self.awaits_round())
         })
@@ -195,6 +201,7 @@ impl Replica {
         let isolated = self.kind.busy_rules.and_then(|rules| leader.isolate_long_call(rules));
         Some(LeaderInput {
             term: leader.term,
+            is_awaited: leader.wants_close() || isolated.is_some(),
             calls: leader.start_execution(now, isolated),
             lost_nodes: std::mem::take(&mut leader.lost_nodes),
             interrupt: leader.interrupt.clone(),
@@ -207,15 +214,17 @@ impl Replica {
         })
     }
 
-    fn on_executed(&mut self, now: Instant, mut execution: Execution, out: &mut Outbox) {
+    pub(super) fn on_executed(&mut self, now: Instant, mut execution: Execution, out: &mut Outbox) {
         out.answers.extend(execution.rejected.drain(..).map(|(id, error)| (id, Err(error))));
         let status = self.core.status();
+        let may_reply_early = !execution.early_replies.is_empty() && self.may_reply_early(now);
         let Some(leader) = self.leader.as_mut().filter(|leader| leader.is_executing) else {
             // The term ended during the task. Its entries are dropped, so its calls had no effect.
-            let ids = execution.replies.into_iter().map(|reply| reply.id);
+            let ids =
+                execution.replies.iter().chain(&execution.early_replies).map(|reply| reply.id);
             return out.reject(ids, CallError::NotLeader(status.leader));
         };
-        let replies = leader.on_executed(now, execution);
+        let replies = leader.on_executed(now, execution, may_reply_early, out);
         if !replies.is_empty() {
             self.reads.push(Instant::ZERO, Unconfirmed::Replies(status.last_index, replies));
         }

@@ -24,6 +24,7 @@ impl Replica {
         self.was_resumed = false;
         let is_leader = self.update_leadership(out);
         if is_leader {
+            self.close_batch(now, out);
             self.propose(now, out);
         }
         let applied_before = self.applied;
@@ -59,6 +60,7 @@ impl Replica {
     /// Whether another turn would make progress without new input.
     pub fn wants_turn(&self, out: &Outbox) -> bool {
         self.was_resumed
+            || self.can_close_batch()
             || (self.reads.wants_round() && self.core.status().committed_in_term)
             || self.leader.as_ref().is_some_and(|leader| {
                 leader.can_propose(&*self.core) && !out.throttle.is_waiting(self.group)

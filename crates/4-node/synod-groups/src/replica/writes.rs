@@ -8,27 +8,29 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use synod_base::limits::MAX_ENTRY_BYTES;
-use synod_base::{GroupId, LogStart, NodeId, ProposalId};
+use synod_base::{GroupId, LogStart, NodeId};
 use synod_consensus::Core;
 use synod_request::groups::CallError;
 
+use crate::caller::{Caller, ids_of};
 use crate::outbox::Outbox;
 
 #[derive(Default)]
 pub(super) struct Writes {
-    queued: VecDeque<(ProposalId, Bytes)>,
+    /// Each caller with the concatenation of its commands.
+    queued: VecDeque<(Caller, Bytes)>,
     pub queued_bytes: usize,
     /// The entries proposed here with the callers of their commands, ordered by term and index.
-    proposed: VecDeque<(LogStart, Vec<ProposalId>)>,
+    proposed: VecDeque<(LogStart, Vec<Caller>)>,
 }
 
 impl Writes {
-    pub fn push(&mut self, id: ProposalId, command: Bytes) -> Result<(), CallError> {
+    pub fn push(&mut self, caller: Caller, command: Bytes) -> Result<(), CallError> {
         if self.queued_bytes > MAX_QUEUED_BYTES {
             return Err(CallError::Overloaded);
         }
         self.queued_bytes += command.len();
-        self.queued.push_back((id, command));
+        self.queued.push_back((caller, command));
         Ok(())
     }
 
@@ -46,7 +48,7 @@ impl Writes {
             if !out.throttle.admit(group, self.queued.iter().take(count).map(|c| c.1.len()).sum()) {
                 return;
             }
-            let (ids, commands): (Vec<_>, Vec<_>) = self.queued.drain(..count).unzip();
+            let (callers, commands): (Vec<_>, Vec<_>) = self.queued.drain(..count).unzip();
             let payload = match &commands[..] {
                 // A forwarded command would keep its whole frame in memory.
                 [only] if only.is_unique() => only.clone(),
@@ -54,11 +56,11 @@ impl Writes {
             };
             self.queued_bytes -= payload.len();
             if core.propose(vec![payload]).is_err() {
-                return out.reject(ids, CallError::Overloaded);
+                return out.reject(ids_of(callers), CallError::Overloaded);
             }
             let status = core.status();
             self.proposed
-                .push_back((LogStart { index: status.last_index, term: status.term }, ids));
+                .push_back((LogStart { index: status.last_index, term: status.term }, callers));
         }
     }
 
@@ -68,16 +70,16 @@ impl Writes {
         committed: LogStart,
         leader: NodeId,
         out: &mut Outbox,
-    ) -> Vec<ProposalId> {
-        while let Some((position, ids)) = self.proposed.pop_front() {
+    ) -> Vec<Caller> {
+        while let Some((position, callers)) = self.proposed.pop_front() {
             if position == committed {
-                return ids;
+                return callers;
             }
             if position.term >= committed.term {
-                self.proposed.push_front((position, ids));
+                self.proposed.push_front((position, callers));
                 break;
             }
-            out.reject(ids, CallError::NotLeader(leader));
+            out.reject(ids_of(callers), CallError::NotLeader(leader));
         }
         Vec::new()
     }
@@ -85,12 +87,15 @@ impl Writes {
     /// Rejects the commands that are not in the log.
     pub fn redirect(&mut self, leader: NodeId, out: &mut Outbox) {
         self.queued_bytes = 0;
-        out.reject(self.queued.drain(..).map(|(id, _)| id), CallError::NotLeader(leader));
+        out.reject(
+            self.queued.drain(..).map(|(caller, _)| caller.id),
+            CallError::NotLeader(leader),
+        );
     }
 
     /// This replica will never learn what becomes of its entries.
     pub fn abandon(&mut self, out: &mut Outbox) {
-        out.reject(self.proposed.drain(..).flat_map(|(_, ids)| ids), CallError::Unknown);
+        out.reject(self.proposed.drain(..).flat_map(|(_, all)| ids_of(all)), CallError::Unknown);
     }
 
     pub fn is_empty(&self) -> bool {

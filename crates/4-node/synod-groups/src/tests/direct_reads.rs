@@ -6,7 +6,7 @@ use synod_request::rows::{self, Query};
 
 use super::*;
 
-fn redis_call(number: u64, command: &str) -> partition::Call {
+pub(super) fn redis_call(number: u64, command: &str) -> partition::Call {
     let commands = vec![command.split(' ').map(|word| word.to_owned().into()).collect()];
     let batch = Batch { ticket: Ticket { lane: 0, number }, commands, ..Batch::default() };
     partition::Call { partition: 0, partitions: 1, request: partition::Request::Run(batch) }

@@ -93,7 +93,7 @@ impl Router {
             if let Err(error) = &told {
                 tracing::warn!("the deletion of {name} continues in the background: {error}");
             }
-            self.cache().tables.remove(*name);
+            self.cache_mut().tables.remove(*name);
         }
         results.into_iter().map(|result| result.map(drop)).collect()
     }

@@ -107,7 +107,7 @@ impl Router {
             match call_result(reply.await) {
                 Ok(Outcome::Answer(answer)) => return Ok(answer),
                 Ok(_) | Err(CallError::Unknown) => {
-                    self.cache().leaders.remove(&group);
+                    self.cache_mut().leaders.remove(&group);
                     return Err(TableError::Unknown(CallError::Unknown.to_string()));
                 }
                 Err(_) => {}

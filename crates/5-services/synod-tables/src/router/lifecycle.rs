@@ -194,7 +194,7 @@ impl RetryContext<'_> {
         };
         // The request may be for other keys, and the target may not exist yet.
         if timeout(STUCK_AFTER + self.started_at.elapsed(), asked).await == Ok(Ok(None))
-            && let Some((_, copy)) = self.router.cache().tables.get_mut(self.name)
+            && let Some((_, copy)) = self.router.cache_mut().tables.get_mut(self.name)
         {
             Arc::make_mut(copy).apply_handover(handover.number);
         }

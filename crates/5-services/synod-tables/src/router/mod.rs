@@ -6,10 +6,12 @@
 mod assignments;
 mod capture;
 mod catalog_copy;
+mod combined_writes;
 mod commit;
 mod configs;
 pub(crate) mod deletion;
 mod direct_reads;
+mod direct_writes;
 mod drafts;
 mod expiry;
 mod feeds;
@@ -41,10 +43,11 @@ mod transaction;
 mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
+use std::sync::{Arc, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
-use synod_base::{GroupId, MemoryBudget, NodeId, Revision, lock};
+use crossbeam_utils::sync::{ShardedLock, ShardedLockReadGuard, ShardedLockWriteGuard};
+use synod_base::{GroupId, MemoryBudget, NodeId, Revision};
 use synod_client::{Embedded, NodeHandle};
 
 use crate::ask::{Ask, AskKind, Reply};
@@ -66,9 +69,12 @@ pub use topics::{NewTopic, TopicCatalog, TopicChanges, TopicConfig};
 #[derive(Clone, Debug)]
 pub struct Router {
     pub(crate) kv: Embedded,
-    cache: Arc<Mutex<RouteCache>>,
+    /// Threads that read it take different locks. A change takes all of them.
+    cache: Arc<ShardedLock<RouteCache>>,
+    combiner: Arc<combined_writes::Combiner>,
     catalog: Arc<tokio::sync::Mutex<catalog_copy::CatalogCopy>>,
     direct_reads: Option<direct_reads::DirectReads>,
+    direct_writes: Option<direct_writes::DirectWrites>,
     peer_reads: Option<peer_reads::PeerReads>,
     queues: Arc<queues::QueueCache>,
     quotas: Arc<quotas::QuotaCache>,
@@ -104,7 +110,9 @@ impl Router {
             kv: Embedded::new(node),
             cache: Arc::default(),
             catalog: Arc::default(),
+            combiner: Arc::default(),
             direct_reads: None,
+            direct_writes: None,
             peer_reads: None,
             queues: Arc::default(),
             quotas: Arc::default(),
@@ -129,8 +137,12 @@ impl Router {
         self.kv.node().memory()
     }
 
-    fn cache(&self) -> MutexGuard<'_, RouteCache> {
-        lock(&self.cache)
+    fn cache(&self) -> ShardedLockReadGuard<'_, RouteCache> {
+        self.cache.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn cache_mut(&self) -> ShardedLockWriteGuard<'_, RouteCache> {
+        self.cache.write().unwrap_or_else(PoisonError::into_inner)
     }
 
     async fn manage(&self, ask: Ask) -> Result<Reply, TableError> {

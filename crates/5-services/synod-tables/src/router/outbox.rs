@@ -52,7 +52,7 @@ impl Router {
             Ok(())
         };
         Box::pin(record).await.map_err(TableError::into_retryable)?;
-        self.cache().outboxes.insert(name.to_owned());
+        self.cache_mut().outboxes.insert(name.to_owned());
         Ok(())
     }
 

@@ -389,7 +389,7 @@ impl Router {
         let (_, count) = found.map_err(|error| TableError::from(error).into_retryable())?;
         let is_published = count.is_some_and(|own| own.value == table.partitions.len().to_string());
         if is_published {
-            self.cache().published_queues.insert(table.id());
+            self.cache_mut().published_queues.insert(table.id());
         }
         Ok(is_published)
     }

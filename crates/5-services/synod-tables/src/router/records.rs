@@ -248,7 +248,7 @@ impl Router {
         let found =
             self.kv.get(key_of(name)).await.map_err(|e| TableError::from(e).into_retryable())?;
         let Some(record) = found.1 else {
-            self.cache().tables.remove(name);
+            self.cache_mut().tables.remove(name);
             return Err(TableError::NoSuchTable(name.into()));
         };
         Ok((record.mod_revision, decode_table(&record)?))
@@ -298,7 +298,7 @@ impl Router {
     /// Returns the cached copy, which may be ahead of the catalog (`follow_handover`).
     pub(super) fn cache_table(&self, name: &str, revision: Revision, table: Table) -> Arc<Table> {
         let fresh = (revision, Arc::new(table));
-        let mut cache = self.cache();
+        let mut cache = self.cache_mut();
         if cache.tables.len() + cache.leaders.len() > 3 * MAX_PARTITIONS {
             // Most entries belong to removed tables.
             *cache = super::RouteCache::default();

@@ -21,11 +21,13 @@ pub(crate) struct RetryContext<'a> {
     pub(super) router: &'a Router,
     pub(super) name: &'a str,
     pub(super) started_at: Instant,
+    /// Its write may wait in a partition's line, so it cannot share a call with others.
+    pub(super) is_in_line: bool,
 }
 
 impl Router {
     pub(crate) fn retry_context<'a>(&'a self, name: &'a str) -> RetryContext<'a> {
-        RetryContext { router: self, name, started_at: Instant::now() }
+        RetryContext { router: self, name, started_at: Instant::now(), is_in_line: false }
     }
 
     pub(crate) async fn call(&self, node: NodeId, call: Call) -> CallResult {
@@ -87,7 +89,8 @@ impl RetryContext<'_> {
         );
         let time_ms = self.router.request_time_ms(command.needs_time()).await?;
         let call = LeaderCall::Write(Timed::encode(time_ms, command));
-        self.call_rows(group, call, at_most_once).await
+        let is_in_line = matches!(command, Command::InLine(_));
+        RetryContext { is_in_line, ..self }.call_rows(group, call, at_most_once).await
     }
 
     /// Like `write`, answers `Moved` for a group that the table no longer has.
@@ -135,22 +138,27 @@ impl RetryContext<'_> {
                     None => return Ok(None),
                 },
             };
-            let error =
-                match self.router.call(node, Call::Leader { group, call: call.clone() }).await {
-                    Ok(outcome) => {
-                        if known != Some(node) {
-                            self.router.cache().leaders.insert(group, node);
-                        }
-                        return Ok(Some(outcome));
+            let result = match call.clone() {
+                LeaderCall::Write(command) if !self.is_in_line => {
+                    self.router.send_write(node, group, command).await
+                }
+                call => self.router.call(node, Call::Leader { group, call }).await,
+            };
+            let error = match result {
+                Ok(outcome) => {
+                    if known != Some(node) {
+                        self.router.cache_mut().leaders.insert(group, node);
                     }
-                    Err(error) => error,
-                };
+                    return Ok(Some(outcome));
+                }
+                Err(error) => error,
+            };
             search.tried.push(node);
             match error {
                 CallError::Unknown
                     if at_most_once || self.started_at.elapsed() >= RETRY_TIMEOUT =>
                 {
-                    self.router.cache().leaders.remove(&group);
+                    self.router.cache_mut().leaders.remove(&group);
                     return Err(TableError::Unknown(error.to_string()));
                 }
                 CallError::DiskFull => return Err(TableError::NoRoom),

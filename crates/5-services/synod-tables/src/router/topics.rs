@@ -7,14 +7,13 @@ use bytes::Bytes;
 use futures_util::future::{join_all, try_join_all};
 use synod_base::{ClusterId, ConsensusProtocol, GroupId, LogIndex, NodeId, Revision, Wire};
 use synod_client::Consistency;
+use synod_request::Member;
 use synod_request::groups::{
     Call, CallError, CatalogChanges, LeaderCall, Outcome, PartitionKind, VoterProgress,
 };
-use synod_request::{Member, Request};
 use tokio::time::{Instant, sleep};
 
 use super::records::{ASSIGNMENT_PREFIX, CONFIG_PREFIX, Records, SURVEY_TIMEOUT, TABLES_PER_EDIT};
-use super::retry::call_result;
 use super::{Router, StoredConfigs};
 use crate::assignment::TopicLayout;
 use crate::catalog::{CATALOG_PREFIX, Catalog};
@@ -322,17 +321,16 @@ impl Router {
         }
     }
 
-    /// Sends a command to one node before it returns, so commands keep their order. It never retries.
+    /// Queues a command for one node before it returns, so commands keep their order. It never retries.
     pub fn begin_write(
         &self,
         node: NodeId,
         group: GroupId,
         command: Bytes,
     ) -> impl Future<Output = Result<Bytes, CallError>> + use<> {
-        let call = Call::Leader { group, call: LeaderCall::Write(command) };
-        let reply = self.kv.node().begin(Request::Groups { node, call });
+        let reply = self.send_write(node, group, command);
         async move {
-            match call_result(reply.await)? {
+            match reply.await? {
                 Outcome::Answer(answer) => Ok(answer),
                 _ => Err(CallError::Unknown),
             }

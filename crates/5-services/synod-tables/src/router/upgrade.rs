@@ -1,18 +1,19 @@
 //! The cluster's format, for the features that need a certain one. `synod-node/src/version` keeps it.
 
-use synod_base::FormatVersion;
-use synod_client::ClientError;
+use synod_base::{FormatVersion, NodeId};
+use synod_client::{ClientError, NodeHandle};
+use synod_request::groups::{Call, Outcome};
 use synod_request::{Request, Response};
 
 use super::Router;
+use super::retry::call_result;
 use crate::error::{TableError, ensure};
 
 #[doc(hidden)]
 impl Router {
     /// Whether this node knows that all members can read this format. It involves no other node.
     pub async fn has_format(&self, format: FormatVersion) -> bool {
-        self.kv.node().summary().is_some_and(|summary| summary.format >= format)
-            || Box::pin(self.roster()).await.is_ok_and(|view| view.format >= format)
+        has_format(self.kv.node(), format).await
     }
 
     /// Like `has_format`, but it is never false because this node is behind.
@@ -65,6 +66,15 @@ impl Router {
             _ => Err(TableError::unexpected()),
         }
     }
+}
+
+pub(super) async fn has_format(node: &NodeHandle, format: FormatVersion) -> bool {
+    if node.summary().is_some_and(|summary| summary.format >= format) {
+        return true;
+    }
+    let reply = node.begin(Request::Groups { node: NodeId::NONE, call: Call::ClusterView });
+    let result = call_result(Box::pin(reply).await);
+    matches!(result, Ok(Outcome::ClusterView(view)) if view.format >= format)
 }
 
 const BELOW_FORMAT_4: &str =

@@ -10,6 +10,7 @@ use std::sync::Mutex;
 use std::task::Poll;
 
 use synod_base::{Decoder, Encoder, GroupId, Wire};
+use synod_request::groups::ReplyTime;
 use synod_resp::partition::{Answer, Batch, Call, Combined, Request};
 use synod_tables::TableError;
 use tokio::sync::oneshot;
@@ -114,6 +115,24 @@ impl PartitionClient {
     ) -> Result<Answer, CommandError> {
         let started_at = Instant::now();
         batch.ticket = self.ticket();
+        if let Some((mut executed, reply_time)) = self.execute_directly(partition, batch) {
+            let outcome = match reply_time {
+                ReplyTime::Now => {
+                    // A long pipeline over many partitions must let the other tasks of this thread run.
+                    tokio::task::coop::consume_budget().await;
+                    return Ok(Answer::Executed(executed));
+                }
+                ReplyTime::AfterCommit(open) if self.await_commit(open).await => {
+                    executed.uncommitted_term = None;
+                    if !executed.has_more {
+                        return Ok(Answer::Executed(executed));
+                    }
+                    BatchOutcome::Answered(Answer::Executed(executed))
+                }
+                ReplyTime::AfterCommit(_) => BatchOutcome::Unknown,
+            };
+            return Box::pin(self.continue_unbatched(partition, batch, outcome, started_at)).await;
+        }
         let Some((outcome, is_first)) = self.service.batcher.join(self.group(partition), batch)
         else {
             return Box::pin(self.run(partition, batch)).await;

@@ -3,10 +3,13 @@
 
 mod batcher;
 mod cross_partition;
+mod direct_writes;
+mod durability;
 mod moving;
 mod transfer;
 
 pub(crate) use batcher::Batcher;
+pub(crate) use direct_writes::Commits;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -171,7 +174,7 @@ impl PartitionClient {
                 self.with_call(partition, batch, |call| router.read_with_peer(group, call))?.await?
             }
         };
-        Some(Executed { count: batch.commands.len() as u32, replies, has_more: false })
+        Some(Executed { count: batch.commands.len() as u32, replies, ..Executed::default() })
     }
 
     fn with_call<T>(&self, partition: u32, batch: &mut Batch, run: impl FnOnce(&Call) -> T) -> T {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use synod_base::FormatVersion;
 use synod_resp::commands::printable;
-use synod_resp::partition::{BUSY_THRESHOLD, RDB_DIALECT, RESET_STATS, SETTINGS};
+use synod_resp::partition::{BUSY_THRESHOLD, DURABILITY, RDB_DIALECT, RESET_STATS, SETTINGS};
 use synod_resp::{Reply, glob};
 
 use super::info::partition_stats;
@@ -15,13 +15,8 @@ use crate::node_settings::{Setting, TRACKING_MAX_KEYS};
 use crate::partition_client::CommandError;
 
 /// Settings that accept only the value shown.
-const FIXED: [(&str, &str); 5] = [
-    ("appendfsync", "always"),
-    ("appendonly", "yes"),
-    ("databases", "16"),
-    ("save", ""),
-    ("timeout", "0"),
-];
+const FIXED: [(&str, &str); 4] =
+    [("appendonly", "yes"), ("databases", "16"), ("save", ""), ("timeout", "0")];
 
 /// Settings for Redis's memory and background work, without effect here. `ziplist` is the old name of
 /// `listpack`.
@@ -43,6 +38,9 @@ const IGNORED: [(&str, &str); 16] = [
     ("zset-max-listpack-entries", "128"),
     ("zset-max-listpack-value", "64"),
 ];
+
+/// Redis's setting that comes closest to the keyspace's durability. It can only be read.
+const APPENDFSYNC: &str = "appendfsync";
 
 const OLD_BUSY_THRESHOLD: &str = "lua-time-limit";
 
@@ -79,7 +77,7 @@ impl Session<'_> {
         all.extend(self.host.settings().into_iter().map(|(name, is)| (name.into(), is)));
         all.extend(self.service.settings.all());
         all.insert("maxclients".into(), self.service.connections.max_clients.to_string());
-        if SETTINGS.into_iter().any(is_wanted) || is_wanted(OLD_BUSY_THRESHOLD) {
+        if SETTINGS.into_iter().chain([OLD_BUSY_THRESHOLD, APPENDFSYNC]).any(is_wanted) {
             all.extend(
                 partition_stats(&self.partition_client().await?, Vec::new())
                     .await?
@@ -88,6 +86,9 @@ impl Session<'_> {
             );
         }
         all.extend(all.get(BUSY_THRESHOLD).cloned().map(|is| (OLD_BUSY_THRESHOLD.into(), is)));
+        // A leader of an earlier release reports none.
+        let is_async = all.remove(DURABILITY).is_some_and(|durability| durability == "async");
+        all.insert(APPENDFSYNC.into(), appendfsync(is_async).into());
         all.retain(|name, _| is_wanted(name));
         Ok(Reply::Map(all.into_iter().map(|(name, is)| (name.into(), is.into())).collect()))
     }
@@ -107,6 +108,15 @@ impl Session<'_> {
                     setting,
                     setting.parse(&value).map_err(|why| format!("{failed} - {why}"))?,
                 ));
+                continue;
+            }
+            if name == APPENDFSYNC {
+                let current = self.partition_client().await?.is_async().await;
+                let current = appendfsync(current.map_err(CommandError::into_retryable)?);
+                if value != current {
+                    let remedy = "only `synod redis durability` changes that";
+                    return Err(format!("{failed} - it is '{current}', and {remedy}").into());
+                }
                 continue;
             }
             match FIXED.iter().find(|(fixed, _)| *fixed == name) {
@@ -140,4 +150,8 @@ impl Session<'_> {
         self.service.tracking.table().shrink(settings.get(TRACKING_MAX_KEYS) as usize);
         Ok(())
     }
+}
+
+fn appendfsync(is_async: bool) -> &'static str {
+    if is_async { "everysec" } else { "always" }
 }

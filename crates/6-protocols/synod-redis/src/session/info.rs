@@ -96,7 +96,7 @@ impl Session<'_> {
         ]
     }
 
-    /// The number of followers that are guaranteed to have every acknowledged write.
+    /// The number of followers that are guaranteed to have every committed write.
     pub(super) async fn synced_replicas(&mut self) -> Result<usize, CommandError> {
         let table = self.partition_client().await?.table;
         Ok(table.partitions.iter().map(|partition| partition.nodes.len() / 2).min().unwrap_or(0))

@@ -54,11 +54,10 @@ impl Session<'_> {
             "hello" => self.hello(args).await?,
             "auth" => self.log_in(args).await?,
             "reset" => self.reset().await?,
-            "wait" => int(&args[0]).and(int(&args[1])).and(self.synced_replicas().await)?.into(),
-            // Every acknowledged write is already on these disks.
-            "waitaof" => {
+            "wait" | "waitaof" => {
                 args.iter().try_for_each(|word| int(word).map(drop))?;
-                Reply::array([1, self.synced_replicas().await?])
+                let replicas = self.wait_for_commits().await?;
+                if spec.name == "wait" { replicas.into() } else { Reply::array([1, replicas]) }
             }
             "save" | "bgsave" | "lastsave" => self.run_on_host(spec, words).await,
             "replconf" => self.replconf(args)?,

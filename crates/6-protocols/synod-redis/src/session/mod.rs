@@ -28,6 +28,7 @@ mod subscribe;
 mod team;
 mod tracking;
 mod transaction;
+mod wait;
 
 pub(crate) use sentinel::SentinelState;
 
@@ -72,6 +73,7 @@ pub(crate) struct Session<'a> {
     watched: Vec<Watched>,
     tracking: Option<Box<TrackingState>>,
     pending_writes: PendingWrites,
+    uncommitted: Vec<wait::Uncommitted>,
     topics: subscribe::Topics,
     /// Set by `CLIENT REPLY`; `u64::MAX` for `OFF`.
     replies_to_skip: u64,
@@ -114,6 +116,7 @@ impl<'a> Session<'a> {
             watched: Vec::new(),
             tracking: None,
             pending_writes: PendingWrites::None,
+            uncommitted: Vec::new(),
             topics: Default::default(),
             replies_to_skip: 0,
             mode,

@@ -189,6 +189,9 @@ impl Session<'_> {
                 Box::pin(self.resume(&partition_client, partition, &mut batch, Answer::Paused))
                     .await;
         }
+        if let (Some(partition), Ok(answer), false) = (partition, &answer, is_short_read) {
+            self.note_uncommitted(&partition_client, partition, answer);
+        }
         *all = batch.commands;
         all.append(&mut behind);
         expect_executed(answer?)

@@ -127,7 +127,11 @@ impl Session<'_> {
             Some(partition) => partition_client.run(partition, &mut batch).await?,
             None => Box::pin(partition_client.run_cross_partition(&batch, keys)).await?,
         };
-        let replies = match self.resume(&partition_client, partition, &mut batch, answer).await? {
+        let answer = self.resume(&partition_client, partition, &mut batch, answer).await?;
+        if let Some(partition) = partition {
+            self.note_uncommitted(&partition_client, partition, &answer);
+        }
+        let replies = match answer {
             Answer::Nothing => {
                 Reply::NilArray.encode(self.protocol, out);
                 return Ok(());

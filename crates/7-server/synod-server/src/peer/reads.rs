@@ -36,11 +36,15 @@ impl DirectReads {
         Arc::new(DirectReads { readers, clock, links, reads_to_skip: AtomicU32::new(0) })
     }
 
-    /// The same router, with direct reads.
+    /// The same router, with direct reads and writes.
     pub(crate) fn attach(self: Arc<Self>, router: Router) -> Router {
         let own = self.clone();
         let router = router.with_direct_reads(move |group, request| {
             own.readers.read_directly(group, request, || own.read_clocks())
+        });
+        let shared = self.clone();
+        let router = router.with_direct_writes(move |group, request| {
+            shared.readers.execute_directly(group, request, || shared.read_clocks())
         });
         router.with_peer_reads(move |group, request, encode| {
             let (link, clocks) = (self.take_link(group)?, || self.read_clocks());

@@ -6,7 +6,7 @@ use clap::Command;
 pub const GROUPS: [(&str, &str); 10] = [
     ("Server", "up server etcd minio"),
     ("Key-value", "put get del watch txn compact leases"),
-    ("Data", "tables topics feeds files sql sites import move"),
+    ("Data", "tables topics feeds files redis sql sites import move"),
     ("Coordination", "lock elect counters ids tasks work workflows"),
     ("Service", "services gateway mesh xds"),
     ("MapReduce", "run pipeline streaming hadoop jobs worker"),

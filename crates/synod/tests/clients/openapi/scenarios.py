@@ -196,6 +196,8 @@ def test_files_and_administration_answer_as_documented(api: Api) -> None:
     api.refused("404 no_such_index", "GET /tables/r/indexes/i")
     api("POST /feeds", {"create": {"name": "f", "table": "r", "topic": "f"}})
     api("POST /quotas", {"kind": "table", "name": "r", "quota_bytes": 10**9})
+    api("POST /redis", {"durability": "sync"})
+    assert api("GET /redis") == {"keyspaces": [{"team": None, "durability": "sync"}]}
     api("POST /sites", {"init": {"name": "here", "prefixes": ["a:"], "partitions": 1}})
     assert api("POST /promote", {}) == {"was_copy": False}
     api("PUT /files/d%2Ff", b"text")

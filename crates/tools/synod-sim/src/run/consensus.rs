@@ -65,6 +65,7 @@ impl ProtocolChanges {
                 | Kind::Redis
                 | Kind::RedisSites
                 | Kind::RedisMove
+                | Kind::RedisAsync
                 | Kind::Topics
                 | Kind::Files
                 | Kind::Shop

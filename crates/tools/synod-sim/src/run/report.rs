@@ -48,6 +48,7 @@ impl Run {
             | Kind::Redis
             | Kind::RedisSites
             | Kind::RedisMove
+            | Kind::RedisAsync
             | Kind::Topics
             | Kind::Files
             | Kind::Shop

@@ -11,6 +11,7 @@ fn a_seed_run_twice_gives_the_same_trace() {
         Kind::Tables,
         Kind::Redis,
         Kind::RedisMove,
+        Kind::RedisAsync,
         Kind::Topics,
         Kind::Files,
         Kind::Tasks,

@@ -21,7 +21,7 @@ use crate::launch::{BUILD_OPTIMIZED_SIM, OPTIMIZED_SIM};
 use crate::step::{self, target};
 
 /// Seeds per workload in the control run. Jobs take longer, and exercise everything that keys do.
-const CONTROL: [(&str, u64); 14] = [
+const CONTROL: [(&str, u64); 15] = [
     ("keys", 20),
     ("jobs", 5),
     ("programs", 5),
@@ -36,6 +36,7 @@ const CONTROL: [(&str, u64); 14] = [
     ("sites", 50),
     ("redis-sites", 2),
     ("redis-move", 2),
+    ("redis-async", 2),
 ];
 
 /// The parsed header of a patch.

@@ -91,7 +91,7 @@ const EXEMPTIONS: &[(&str, &str)] = &[
     (
         "it only changes a setting or a state, and deletes nothing itself",
         "topics alter, topics defaults, sql set-url, sites link, tasks retry, tasks limit, \
-         sql snapshots, services drain, services resume, mesh allow, mesh deny, \
+         redis durability, sql snapshots, services drain, services resume, mesh allow, mesh deny, \
          users alter --remove-role --drop-old-password, auth enable, auth disable, \
          alerts rules create, alerts webhook set, alerts silence, quotas set, teams alter",
     ),

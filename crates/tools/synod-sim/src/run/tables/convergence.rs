@@ -21,6 +21,7 @@ pub(super) enum Workload {
     Rows(Option<std::sync::Arc<synod_feeds::Relay>>),
     Redis(Endpoint),
     RedisMove(Endpoint),
+    RedisAsync(Endpoint),
     Topics,
     Tasks(Box<queue::Queue>),
     Shop(super::shop::Shop),
@@ -84,6 +85,7 @@ async fn look(
         Workload::Rows(Some(relay)) => problems = feeds::inspect(relay, router, checker).await?,
         Workload::Redis(endpoint) => return Ok(Vec::from_iter(endpoint.inspect().await)),
         Workload::RedisMove(endpoint) => return Ok(Vec::from_iter(endpoint.inspect_move().await)),
+        Workload::RedisAsync(endpoint) => return Ok(Vec::from_iter(endpoint.inspect_tail().await)),
         Workload::Tasks(_) | Workload::Workflows(_) => return Ok(problems),
         Workload::Topics => {
             problems.extend(topics::inspect(checker).await);

@@ -131,6 +131,12 @@ impl Run {
                     let answer = own.read_directly(group, request, || *lock(&clocks));
                     answer.inspect(|_| counts.open().count("direct-reads"))
                 });
+                let (slots, clocks, counts) =
+                    (readers.clone(), host_clocks.clone(), checker.clone());
+                let router = router.with_direct_writes(move |group, request| {
+                    let reply_time = slots.execute_directly(group, request, || *lock(&clocks));
+                    reply_time.inspect(|_| counts.open().count("direct-writes"))
+                });
                 let router =
                     self.tables.peer_reads.attach(router, host.id, &readers, &host_clocks, checker);
                 tasks.spawn(
@@ -151,6 +157,10 @@ impl Run {
                     let endpoint = Endpoint::new(router.clone(), host.id, checker.clone());
                     endpoint.follow(&mut tasks, rng, nodes);
                     Workload::RedisMove(endpoint)
+                } else if self.kind == Kind::RedisAsync {
+                    let endpoint = Endpoint::new(router.clone(), host.id, checker.clone());
+                    endpoint.open_async(&mut tasks, rng, host.id, nodes);
+                    Workload::RedisAsync(endpoint)
                 } else if self.kind == Kind::Topics {
                     topics::start_broker(&mut tasks, host, router.clone(), checker);
                     tasks.spawn(topics::move_replicas(
@@ -292,6 +302,7 @@ impl Run {
             Kind::Redis => redis::COUNTED,
             Kind::RedisSites => redis::sites::COUNTED,
             Kind::RedisMove => redis::moving::COUNTED,
+            Kind::RedisAsync => redis::tail::COUNTED,
             Kind::Topics => topics::COUNTED,
             Kind::Files => files::COUNTED,
             Kind::Tasks => queue::COUNTED,

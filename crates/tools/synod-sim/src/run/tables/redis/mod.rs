@@ -11,6 +11,7 @@ mod observations;
 mod pairs;
 mod registers;
 pub(super) mod sites;
+pub(super) mod tail;
 mod work;
 
 use std::sync::Arc;
@@ -30,7 +31,8 @@ use work::Work;
 
 /// Coverage counters: each event must occur in some seed.
 pub(super) const COUNTED: &str = "gets sets swaps increments pops transfers audits fences \
-    pairs listings invalidations moves alterations backups replacements tryagains unknowns";
+    pairs listings invalidations moves alterations backups replacements tryagains unknowns \
+    direct-writes";
 
 /// What the clients of one process share.
 #[derive(Clone)]

@@ -16,6 +16,7 @@ use crate::run::tables::checker::TableChecker;
 pub(in crate::run::tables) struct Observations {
     pub sites: super::sites::SiteHistory,
     pub(super) moving: super::moving::MoveHistory,
+    pub(super) tail: super::tail::TailHistory,
     /// Open now.
     pub(super) connections: u64,
     pub(super) counters: BTreeMap<u64, Counter>,

@@ -290,7 +290,7 @@ async fn lock(redis: &mut Connection, rng: &mut Rng) -> CommandResult<()> {
 }
 
 /// The first of them, or 0.
-fn number(reply: &Reply) -> u64 {
+pub(super) fn number(reply: &Reply) -> u64 {
     numbers(reply).first().copied().unwrap_or(0)
 }
 
