@@ -247,31 +247,35 @@ struct Head {
     content_length: Option<u64>,
 }
 
+/// Reads line by line, so that the body stays in the connection's buffer.
 fn read_head(connection: &mut Connection) -> io::Result<Head> {
-    let odd = |what: &str| io::Error::new(io::ErrorKind::InvalidData, what.to_owned());
-    let mut head = connection.by_ref().take(MAX_HEAD_BYTES);
-    let mut line = String::new();
-    head.read_line(&mut line)?;
-    if line.is_empty() {
-        return Err(io::ErrorKind::UnexpectedEof.into());
-    }
-    let status = line.strip_prefix("HTTP/1.1 ").and_then(|rest| rest.get(..3)?.parse().ok());
-    let status = status.ok_or_else(|| odd("not an HTTP/1.1 response"))?;
-    let mut content_length = None;
-    loop {
-        line.clear();
-        head.read_line(&mut line)?;
-        match line.trim_end().split_once(':') {
-            Some((name, value)) if name.eq_ignore_ascii_case("content-length") => {
-                content_length = value.trim().parse().ok();
-            }
-            Some(_) => {}
-            None if line == "\r\n" => return Ok(Head { status, content_length }),
-            None => return Err(odd("the response headers are too long or incomplete")),
+    let invalid = |why: &str| io::Error::new(io::ErrorKind::InvalidData, why.to_owned());
+    let mut limited = connection.by_ref().take(MAX_HEAD_BYTES);
+    let mut bytes = Vec::new();
+    while limited.read_until(b'\n', &mut bytes)? > 0 {
+        let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
+        let mut response = httparse::Response::new(&mut headers);
+        let parsed = response.parse(&bytes);
+        if parsed.map_err(|error| invalid(&format!("{NOT_HTTP}: {error}")))?.is_partial() {
+            continue;
         }
+        let (Some(1), Some(status)) = (response.version, response.code) else {
+            return Err(invalid(NOT_HTTP));
+        };
+        let content_length = response
+            .headers
+            .iter()
+            .find(|header| header.name.eq_ignore_ascii_case("content-length"))
+            .and_then(|header| str::from_utf8(header.value).ok()?.trim().parse().ok());
+        return Ok(Head { status, content_length });
+    }
+    match bytes.is_empty() {
+        true => Err(io::ErrorKind::UnexpectedEof.into()),
+        false => Err(invalid("the response headers are too long or incomplete")),
     }
 }
 
+const NOT_HTTP: &str = "not an HTTP/1.1 response";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A worker that sends nothing for this long is considered dead.
 pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(20);
@@ -279,6 +283,7 @@ pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(20);
 const TRIES: u32 = 3;
 const BUFFER_BYTES: usize = 256 << 10;
 const MAX_HEAD_BYTES: u64 = 16 << 10;
+const MAX_HEADERS: usize = 100;
 
 #[cfg(test)]
 mod tests {
@@ -352,5 +357,6 @@ mod tests {
         let nonsense = "SSH-2.0\r\n";
         assert!(fetched(vec![nonsense; 3]).is_err());
         assert!(fetched(vec![""; 3]).is_err());
+        assert!(fetched(vec!["HTTP/1.1 200 OK\r\ncontent-length: 5\r\n"; 3]).is_err());
     }
 }
