@@ -44,7 +44,7 @@ pub use operation::Operation;
 pub use policy::{Action, Policy};
 pub use public_access_block::PublicAccessBlock;
 pub use request::{Request, check_version, normalize_key};
-pub use signature::{ChunkSigner, Signature};
+pub use signature::{ChunkSigner, RequestSigner, Signature};
 pub use tags::Tags;
 pub use unset::unset_setting;
 pub use verifier::{Digests, Verifier};

@@ -119,8 +119,7 @@ impl Request {
 
     /// All values of a header, separated by commas.
     pub(crate) fn joined_header(&self, name: &str) -> Vec<u8> {
-        let values = self.headers.get_all(name).iter().map(|value| value.as_bytes().trim_ascii());
-        Vec::from_iter(values).join(&b',')
+        joined_values(&self.headers, name)
     }
 
     /// A parameter of the query, decoded.
@@ -162,6 +161,12 @@ impl Request {
     }
 }
 
+/// All values of a header, separated by commas.
+pub(crate) fn joined_values(headers: &HeaderMap, name: &str) -> Vec<u8> {
+    let values = headers.get_all(name).iter().map(|value| value.as_bytes().trim_ascii());
+    Vec::from_iter(values).join(&b',')
+}
+
 /// As in MinIO, a key that starts with a slash loses it, and all repeated ones. Objects that were copied from
 /// MinIO lack them, while their applications still send them. A key of only slashes never names the bucket.
 pub fn normalize_key(key: &str) -> String {
@@ -188,7 +193,7 @@ fn bucket_and_key(in_host: Option<String>, uri: &Uri) -> Result<(String, String)
     })
 }
 
-fn parse_query(query: &str) -> Result<Vec<(String, String)>> {
+pub(crate) fn parse_query(query: &str) -> Result<Vec<(String, String)>> {
     let mut parameters = Vec::new();
     for pair in query.replace('+', " ").split('&').filter(|pair| !pair.is_empty()) {
         if parameters.len() == MAX_PARAMETERS {

@@ -3,8 +3,10 @@
 mod chunks;
 mod claim;
 mod form;
+mod signer;
 mod v2;
 mod v4;
 
 pub use chunks::ChunkSigner;
 pub use claim::Signature;
+pub use signer::RequestSigner;

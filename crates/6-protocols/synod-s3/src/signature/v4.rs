@@ -1,5 +1,6 @@
 //! Signature version 4. Every region is accepted, so that clients need not be told one.
 
+use hyper::{HeaderMap, Method};
 use ring::digest::{SHA256, digest};
 use ring::hmac::{self, HMAC_SHA256};
 use synod_base::readable::hex;
@@ -7,6 +8,7 @@ use synod_base::readable::hex;
 use super::ChunkSigner;
 use super::claim::{MAX_SKEW_SECONDS, Proof, Signature, expired, mismatch, recent_time};
 use crate::encoding::{decode, encode_component, encode_path, from_hex};
+use crate::request::joined_values;
 use crate::verifier::{PAYLOAD_HASH, UNSIGNED_PAYLOAD};
 use crate::{Code, Request, Result, dates};
 
@@ -73,15 +75,13 @@ impl Fields<'_> {
         self.check_coverage(request)?;
         let signature = from_hex::<32>(self.signature).ok_or_else(mismatch)?;
         let key = signing_key(secret, self.scope);
-        let (time_and_scope, rest) =
-            (format!("{}\n{}", self.time, self.scope), self.after_path(request)?);
+        let time_and_scope = format!("{}\n{}", self.time, self.scope);
+        let repeated = request.repeated.iter().map(|(name, value)| (name, value));
+        let parameters = request.query.iter().chain(repeated);
+        let rest =
+            after_path(parameters, &request.headers, &self.signed_headers, self.payload_hash)?;
         let signs = |path: &str| {
-            let canonical =
-                [request.method.as_str().as_bytes(), path.as_bytes(), &rest].join(&b'\n');
-            let text = format!(
-                "{ALGORITHM}\n{time_and_scope}\n{}",
-                hex(digest(&SHA256, &canonical).as_ref())
-            );
+            let text = string_to_sign(&time_and_scope, &request.method, path, &rest);
             hmac::verify(&key, text.as_bytes(), &signature).is_ok()
         };
         // Some clients sign the path as they send it, and others in its canonical encoding.
@@ -106,36 +106,47 @@ impl Fields<'_> {
             None => Ok(()),
         }
     }
+}
 
-    /// The canonical request, from its query on.
-    fn after_path(&self, request: &Request) -> Result<Vec<u8>> {
-        let repeated = request.repeated.iter().map(|(name, value)| (name, value));
-        let mut query = Vec::new();
-        for (name, value) in request.query.iter().chain(repeated) {
-            if name != SIGNATURE {
-                query.push((encode_component(name), encode_component(value)));
-            }
+/// The canonical request, from its query on. The query's parameters must be decoded.
+pub(super) fn after_path<'a>(
+    parameters: impl Iterator<Item = (&'a String, &'a String)>,
+    headers: &HeaderMap,
+    signed_headers: &[&str],
+    payload_hash: &str,
+) -> Result<Vec<u8>> {
+    let mut query = Vec::new();
+    for (name, value) in parameters {
+        if name != SIGNATURE {
+            query.push((encode_component(name), encode_component(value)));
         }
-        synod_base::sort::by(&mut query, Ord::cmp);
-        let query = Vec::from_iter(query.iter().map(|(name, value)| format!("{name}={value}")));
-        let mut text = query.join("&").into_bytes();
-        for name in &self.signed_headers {
-            let value = request.joined_header(name);
-            let words = value.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
-            text.extend(
-                [b"\n", name.as_bytes(), b":", &Vec::from_iter(words).join(&b' ')].concat(),
-            );
-            if text.len() > MAX_CANONICAL_BYTES {
-                return Err(
-                    Code::AuthorizationHeaderMalformed.because("the signed headers are too long")
-                );
-            }
-        }
-        text.extend(
-            format!("\n\n{}\n{}", self.signed_headers.join(";"), self.payload_hash).as_bytes(),
-        );
-        Ok(text)
     }
+    synod_base::sort::by(&mut query, Ord::cmp);
+    let query = Vec::from_iter(query.iter().map(|(name, value)| format!("{name}={value}")));
+    let mut text = query.join("&").into_bytes();
+    for name in signed_headers {
+        let value = joined_values(headers, name);
+        let words = value.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
+        text.extend([b"\n", name.as_bytes(), b":", &Vec::from_iter(words).join(&b' ')].concat());
+        if text.len() > MAX_CANONICAL_BYTES {
+            return Err(
+                Code::AuthorizationHeaderMalformed.because("the signed headers are too long")
+            );
+        }
+    }
+    text.extend(format!("\n\n{}\n{payload_hash}", signed_headers.join(";")).as_bytes());
+    Ok(text)
+}
+
+/// The text whose HMAC is the signature. `rest` is the result of [`after_path`].
+pub(super) fn string_to_sign(
+    time_and_scope: &str,
+    method: &Method,
+    path: &str,
+    rest: &[u8],
+) -> String {
+    let canonical = [method.as_str().as_bytes(), path.as_bytes(), rest].join(&b'\n');
+    format!("{ALGORITHM}\n{time_and_scope}\n{}", hex(digest(&SHA256, &canonical).as_ref()))
 }
 
 pub(super) fn signing_key(secret: &str, scope: &str) -> hmac::Key {

@@ -3,23 +3,24 @@
 //! The signed headers and the region are taken from the client's signature. The client itself cannot sign
 //! URLs that contain `//` or `..` unchanged.
 
-use std::collections::BTreeMap;
-
-use hyper::header::{AUTHORIZATION, HeaderName, HeaderValue};
+use hyper::Uri;
+use hyper::header::{AUTHORIZATION, HOST, HeaderName, HeaderValue, InvalidHeaderValue};
 use object_store::aws::AwsCredential;
 use object_store::client::HttpRequest;
-use ring::{digest, hmac};
-use synod_base::readable::hex;
+use synod_s3::{RequestSigner, S3Error};
 
-const ALGORITHM: &str = "AWS4-HMAC-SHA256";
-static DATE: HeaderName = HeaderName::from_static("x-amz-date");
-static DIGEST: HeaderName = HeaderName::from_static("x-amz-content-sha256");
 static TOKEN: HeaderName = HeaderName::from_static("x-amz-security-token");
 
 /// Why a request cannot be signed.
 #[derive(Debug, thiserror::Error)]
-#[error("these credentials are not supported: the object store uses another signing method")]
-pub(super) struct Unsignable;
+pub(super) enum Unsignable {
+    #[error("these credentials are not supported: the object store uses another signing method")]
+    OtherMethod,
+    #[error("cannot sign the request: {0}")]
+    Header(#[from] InvalidHeaderValue),
+    #[error("cannot sign the request: {0}")]
+    Request(#[from] S3Error),
+}
 
 /// Gives a signed request the signature of its present address. One without signature needs none.
 pub(super) fn sign_again(
@@ -27,84 +28,44 @@ pub(super) fn sign_again(
     credential: &AwsCredential,
 ) -> Result<(), Unsignable> {
     let Some(signed) = request.headers().get(AUTHORIZATION).cloned() else { return Ok(()) };
-    let signed = signed.to_str().map_err(|_| Unsignable)?;
+    let signed = signed.to_str().map_err(|_| Unsignable::OtherMethod)?;
     let part = |name: &str| signed.split_once(name)?.1.split(", ").next();
-    let (scope, names) = part("Credential=").zip(part("SignedHeaders=")).ok_or(Unsignable)?;
+    let (scope, names) =
+        part("Credential=").zip(part("SignedHeaders=")).ok_or(Unsignable::OtherMethod)?;
     // An access key ID may contain slashes. It is followed by date, region, service and a fixed word.
-    let ends = scope.rmatch_indices('/').nth(3).ok_or(Unsignable)?.0;
+    let ends = scope.rmatch_indices('/').nth(3).ok_or(Unsignable::OtherMethod)?.0;
     let scope = &scope[ends + 1..];
     // The credentials may have been refreshed. S3 session tokens use another header and are not supported.
     match (&credential.token, request.headers().contains_key(&TOKEN)) {
         (Some(token), true) => {
-            let token = HeaderValue::from_str(token).map_err(|_| Unsignable)?;
+            let token = HeaderValue::from_str(token)?;
             request.headers_mut().insert(&TOKEN, token);
         }
         (None, false) if !names.contains("x-amz-s3session-token") => {}
-        _ => return Err(Unsignable),
+        _ => return Err(Unsignable::OtherMethod),
     }
-    let (date, request_digest) = (text(request, &DATE), text(request, &DIGEST));
-    let summary = [
-        request.method().to_string(),
-        request.uri().path().to_owned(),
-        canonical_query(request.uri().query().unwrap_or_default()),
-        names.split(';').map(|name| canonical_header(request, name)).collect(),
-        names.to_owned(),
-        request_digest,
-    ];
-    let summary = hex(digest::digest(&digest::SHA256, summary.join("\n").as_bytes()).as_ref());
-    let to_sign = format!("{ALGORITHM}\n{date}\n{scope}\n{summary}");
-    let secret = format!("AWS4{}", credential.secret_key).into_bytes();
-    let key = scope.split('/').fold(secret, |key, part| sign(&key, part));
-    let signature = hex(&sign(&key, &to_sign));
-    let key_id = &credential.key_id;
-    let signed = format!(
-        "{ALGORITHM} Credential={key_id}/{scope}, SignedHeaders={names}, Signature={signature}"
-    );
-    let signed = HeaderValue::from_str(&signed).map_err(|_| Unsignable)?;
-    request.headers_mut().insert(AUTHORIZATION, signed);
+    // The transport adds `Host` only when it sends the request.
+    let mut headers = request.headers().clone();
+    headers.insert(HOST, HeaderValue::from_str(&host(request.uri()))?);
+    let signer = RequestSigner {
+        access_key: &credential.key_id,
+        secret: &credential.secret_key,
+        scope,
+        signed_headers: names,
+    };
+    let authorization = signer.authorization(request.method(), request.uri(), &headers)?;
+    request.headers_mut().insert(AUTHORIZATION, HeaderValue::from_str(&authorization)?);
     Ok(())
 }
 
-fn sign(key: &[u8], text: &str) -> Vec<u8> {
-    hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), text.as_bytes()).as_ref().to_vec()
-}
-
-fn text(request: &HttpRequest, name: &HeaderName) -> String {
-    let value = request.headers().get(name).map(HeaderValue::as_bytes);
-    String::from_utf8_lossy(value.unwrap_or_default()).into_owned()
-}
-
-/// A header as it is signed: blanks count once.
-fn canonical_header(request: &HttpRequest, name: &str) -> String {
-    let value = match name {
-        // It is sent with the request, and stands in no header yet.
-        "host" => {
-            let uri = request.uri();
-            let host = uri.host().unwrap_or_default();
-            let usual = if uri.scheme_str() == Some("http") { 80 } else { 443 };
-            match uri.port_u16().filter(|&port| port != usual) {
-                Some(port) => format!("{host}:{port}"),
-                None => host.to_owned(),
-            }
-        }
-        name => {
-            let values = request.headers().get_all(name).iter();
-            let values = values.map(|value| String::from_utf8_lossy(value.as_bytes()));
-            let values = values.map(|value| value.split_whitespace().collect::<Vec<_>>().join(" "));
-            values.collect::<Vec<_>>().join(",")
-        }
-    };
-    format!("{name}:{value}\n")
-}
-
-/// A query as it is signed: in order, and escaped as addresses are, not as forms.
-fn canonical_query(query: &str) -> String {
-    let escaped = query.replace('+', "%20").replace('*', "%2A").replace("%7E", "~");
-    let pairs = escaped.split('&').filter(|pair| !pair.is_empty());
-    let pairs = pairs.map(|pair| pair.split_once('=').unwrap_or((pair, "")));
-    let sorted: BTreeMap<_, _> = pairs.collect();
-    let pairs = sorted.into_iter().map(|(name, value)| format!("{name}={value}"));
-    pairs.collect::<Vec<_>>().join("&")
+/// The value of the `Host` header, which leaves out the scheme's default port.
+fn host(uri: &Uri) -> String {
+    let name = uri.host().unwrap_or_default();
+    let default_port = if uri.scheme_str() == Some("http") { 80 } else { 443 };
+    match uri.port_u16().filter(|&port| port != default_port) {
+        Some(port) => format!("{name}:{port}"),
+        None => name.to_owned(),
+    }
 }
 
 #[cfg(test)]
@@ -136,7 +97,7 @@ mod tests {
     impl HttpService for Recorder {
         async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
             self.0.lock().unwrap().push(request);
-            Err(HttpError::new(HttpErrorKind::Unknown, Unsignable))
+            Err(HttpError::new(HttpErrorKind::Unknown, Unsignable::OtherMethod))
         }
     }
 
