@@ -13,6 +13,7 @@ pub mod cluster;
 pub mod combine;
 pub mod commit;
 pub mod counters;
+pub mod csv_quotes;
 pub mod emit;
 pub mod error;
 pub mod failure;

@@ -9,6 +9,7 @@
 //! The quotes are no part of the value, unless it has a tab or a line feed: in the output these would end a
 //! column or a line.
 
+use crate::csv_quotes;
 use memchr::memmem::Finder;
 use std::ops::Range;
 
@@ -51,17 +52,9 @@ impl<'l> Fields<'l> {
 
     /// Where the closing quote is of a field that begins with a quote at `open`.
     fn closing_quote(&self, open: usize) -> Option<usize> {
-        let mut from = open + 1;
-        loop {
-            let at = from + memchr::memchr(b'"', &self.line[from..])?;
-            let rest = &self.line[at + 1..];
-            if rest.first() == Some(&b'"') {
-                from = at + 2;
-                continue;
-            }
-            let ends = rest.is_empty() || rest.starts_with(self.separator.needle());
-            return ends.then_some(at);
-        }
+        let at = open + 1 + csv_quotes::closing_quote(&self.line[open + 1..])?;
+        let rest = &self.line[at + 1..];
+        (rest.is_empty() || rest.starts_with(self.separator.needle())).then_some(at)
     }
 }
 
@@ -91,17 +84,11 @@ impl Iterator for Fields<'_> {
 
 /// What stands between the quotes, with one quote for two.
 fn unquoted(line: &[u8], within: Range<usize>) -> Value {
-    let mut rest = &line[within.clone()];
-    let Some(mut quote) = memchr::memchr(b'"', rest) else { return Value::At(within) };
-    let mut value = Vec::with_capacity(rest.len());
-    loop {
-        value.extend_from_slice(&rest[..=quote]);
-        rest = &rest[quote + 2..];
-        let Some(next) = memchr::memchr(b'"', rest) else { break };
-        quote = next;
+    let text = &line[within.clone()];
+    match memchr::memchr(b'"', text) {
+        Some(_) => Value::Unescaped(csv_quotes::unescape(text)),
+        None => Value::At(within),
     }
-    value.extend_from_slice(rest);
-    Value::Unescaped(value)
 }
 
 #[cfg(test)]

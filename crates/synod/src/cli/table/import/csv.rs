@@ -1,5 +1,7 @@
 //! CSV syntax: RFC 4180 with any single separator character.
 
+use synod_jobs::csv_quotes::{closing_quote, unescape};
+
 use super::text::Parsed;
 
 /// How a file is written.
@@ -41,20 +43,16 @@ impl Dialect {
     fn field<'t>(&self, text: &'t str, is_last: bool) -> Result<Option<(String, &'t str)>, String> {
         let is_padding = |c| c == ' ' && c != self.separator;
         let unpadded = text.trim_start_matches(is_padding);
-        let Some(mut rest) = unpadded.strip_prefix('"').filter(|_| self.has_quotes) else {
+        let Some(rest) = unpadded.strip_prefix('"').filter(|_| self.has_quotes) else {
             let text = if self.is_padded { unpadded } else { text };
             let (field, after) =
                 text.split_at(text.find([self.separator, '\n']).unwrap_or(text.len()));
             return Ok(Some((field.to_owned(), after)));
         };
-        let mut field = String::new();
-        while let Some((part, after)) = rest.split_once('"') {
-            field.push_str(part);
-            match after.strip_prefix('"') {
-                Some(after) => rest = after,
-                None => return Ok(Some((field, after.trim_start_matches(is_padding)))),
-            }
-            field.push('"');
+        if let Some(end) = closing_quote(rest.as_bytes()) {
+            let field = String::from_utf8(unescape(&rest.as_bytes()[..end]));
+            let field = field.expect("removing quotes keeps a text valid UTF-8");
+            return Ok(Some((field, rest[end + 1..].trim_start_matches(is_padding))));
         }
         match is_last {
             true => Err("a quoted field has no closing quote; the file may be truncated, or use \
