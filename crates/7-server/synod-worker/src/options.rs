@@ -17,7 +17,7 @@ pub struct JobsOptions {
     /// Tasks at a time; `None`: one per core.
     pub slots: Option<u32>,
     /// Total memory for this node's tasks, whatever a job requests; `None`: half of the memory available to
-    /// this process. Programs that a job runs are not counted.
+    /// this process, after subtracting its node's budget. Programs that a job runs are not counted.
     pub memory_bytes: Option<u64>,
     /// Whether jobs may run programs with this server's rights; `None`: only if nobody but this
     /// machine can reach it.
@@ -57,6 +57,15 @@ impl JobsOptions {
     #[must_use]
     pub fn budget_bytes(&self) -> Option<u64> {
         self.memory_bytes.or_else(memory::half_of_this_machine)
+    }
+
+    /// Sets the default memory limit for jobs that share their process with a node of this budget.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn beside_node(mut self, node_budget_bytes: u64) -> Self {
+        self.memory_bytes =
+            self.memory_bytes.or_else(|| memory::default_for_jobs(node_budget_bytes));
+        self
     }
 
     /// Tasks at a time.

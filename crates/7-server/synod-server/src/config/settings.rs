@@ -150,7 +150,7 @@ declare_settings! {
     /// machine]
     pub JOB_SLOTS: u32 = "job-slots", setting_type!(u32, "N", in 1..=u32::MAX);
     /// Total memory limit for job tasks on this node, regardless of what jobs request [default:
-    /// half of the machine's memory, or half of this process's memory limit]
+    /// half of the memory of the machine or cgroup that --memory-budget leaves]
     pub JOB_MEMORY: u64 = "job-memory", setting_type!(u64, "SIZE", memory_bytes);
     /// Whether jobs may run external commands with the node's permissions [default: only if the
     /// node listens exclusively on loopback, and has no --job-directories]

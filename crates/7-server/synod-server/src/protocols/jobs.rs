@@ -27,7 +27,7 @@ pub(super) fn worker(context: &ServerContext<'_>) -> Option<Service> {
         tls: context.tls.clone(),
         folder: context.folder.jobs_path(),
         is_loopback: context.is_loopback,
-        options: context.options.jobs.clone(),
+        options: context.options.jobs.clone().beside_node(context.extra.memory_budget_bytes),
         confinement: job_confinement::of_node(context.options, context.extra, context.folder),
         stop: context.stop.clone(),
     };
