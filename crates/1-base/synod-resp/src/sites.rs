@@ -19,7 +19,7 @@ pub type LinkId = u64;
 pub type VersionVector = BTreeMap<SiteId, u64>;
 
 /// The error for a request that needs [`SiteRequest::Name`] first.
-pub const NOT_A_SITE: &str = "this cluster is not a site; run `synod site init NAME` first";
+pub const NOT_A_SITE: &str = "this cluster is not a site; run `synod sites init NAME` first";
 
 /// A prefix has local conditions if it is also declared with this suffix. That entry adds no merging key, so
 /// versions without the option store and relay it like any other.

@@ -46,7 +46,7 @@ impl Db {
         let option = match why {
             Refusal::SingleWinner if self.site.has_local_conditions(name) => return Ok(()),
             Refusal::SingleWinner => {
-                ", or allow a winner per site with `synod site init --local-conditions`"
+                ", or allow a winner per site with `synod sites init --local-conditions`"
             }
             Refusal::Fencing | Refusal::NoMergeRule => "",
         };

@@ -184,7 +184,7 @@ fn add_link(db: &mut Db, id: LinkId, name: String, other: SiteId) -> Result<()> 
 
 fn link_mut(db: &mut Db, id: LinkId) -> Result<&mut Link> {
     let name = &db.site.config.name;
-    let advice = "run `synod site link` again, or `synod site remove`";
+    let advice = "run `synod sites link` again, or `synod sites remove`";
     let unknown = || format!("ERR site {name} has removed this link or was restored; {advice}");
     Ok(db.site.links.get_mut(&id).ok_or_else(unknown)?)
 }
