@@ -1,7 +1,7 @@
 //! The fault search: the binary under damage, power loss, exhaustion, slowness, mistaken identity and age.
 //!
 //! Each test in these modules is one trial, whose seed chooses the fault. `cargo xtask faults` repeats them
-//! with consecutive seeds. docs/operations/fault-testing.md states what each requires of a node.
+//! with consecutive seeds. docs/reference/fault-trials.md states what each requires of a node.
 
 mod age;
 mod backups;
