@@ -72,7 +72,7 @@ fn authentication_stays_enabled_and_the_key_replaces_a_lost_password() {
     let folder = TempDir::new().unwrap();
     let node = ready("n1", folder.path(), "--secure --client-cert-ports client");
     assert_refused(&run(&node, "auth disable"), "cannot be disabled");
-    let manual = page("docs/operations/secure-cluster.md");
+    let manual = page("docs/operations/users.md");
     let recipe = manual.lines().find(|line| line.contains("/CN=root")).unwrap();
     let signed = Command::new("bash").args(["-c", recipe]).current_dir(path(&node, "")).output();
     assert!(signed.unwrap().status.success());
