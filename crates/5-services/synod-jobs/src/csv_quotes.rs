@@ -2,8 +2,8 @@
 //!
 //! The callers decide what a misplaced quote means: a job takes it for text, and an import fails.
 
-/// The index of the closing quote in `text`, which starts after a field's opening quote. That is the first
-/// quote that is not doubled.
+/// The index of the closing quote in `text`, which starts after a field's opening quote. That
+/// is the first quote that is not doubled.
 #[inline]
 pub fn closing_quote(text: &[u8]) -> Option<usize> {
     let mut from = 0;

@@ -1,9 +1,9 @@
 //! The memory limit for tasks on this machine, which caps what jobs request.
 //!
-//! The defaults divide the memory that is available to the process: the machine's memory, or its lowest
-//! cgroup limit. A node's budget is half of it, and its jobs get half of what that budget leaves. A dedicated
-//! worker has no node, so its jobs get half of all. The rest is for whatever no budget counts, such as the
-//! key index, programs that jobs run, and other processes.
+//! The defaults divide the memory that is available to the process: the machine's memory, or its
+//! lowest cgroup limit. A node's budget is half of it, and its jobs get half of what that budget
+//! leaves. A dedicated worker has no node, so its jobs get half of all. The rest is for whatever no
+//! budget counts, such as the key index, programs that jobs run, and other processes.
 
 use std::fs;
 use std::path::Path;
@@ -67,7 +67,7 @@ fn group_limit(root: &Path) -> Option<u64> {
         let mut parts = line.splitn(3, ':').skip(1);
         let (kinds, group) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
         let (folder, files): (&str, &[&str]) = match kinds {
-            // In version 2, the kernel throttles a group above `memory.high`, and kills above `memory.max`.
+            // Version 2 throttles a group above `memory.high`, and kills above `memory.max`.
             "" => ("sys/fs/cgroup", &["memory.high", "memory.max"]),
             // Version 1 has a hierarchy for each controller.
             kinds if kinds.split(',').any(|kind| kind == "memory") => {

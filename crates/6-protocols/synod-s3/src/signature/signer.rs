@@ -1,4 +1,4 @@
-//! Signs an outgoing request with version 4, by the rules with which `v4.rs` verifies incoming ones.
+//! Signs an outgoing request with version 4, by the rules that `v4.rs` verifies.
 
 use hyper::{HeaderMap, Method, Uri};
 use ring::hmac;
@@ -20,7 +20,7 @@ pub struct RequestSigner<'a> {
 }
 
 impl RequestSigner<'_> {
-    /// Returns the value of the `Authorization` header. The path is signed exactly as it is in `uri`.
+    /// Returns the value of the `Authorization` header. The path is signed as it is in `uri`.
     /// `headers` must include `host`, `x-amz-date` and `x-amz-content-sha256`.
     pub fn authorization(&self, method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<String> {
         let RequestSigner { access_key, secret, scope, signed_headers } = *self;
