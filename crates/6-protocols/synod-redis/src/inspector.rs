@@ -1,4 +1,4 @@
-//! [`Inspector`]: reads Redis keys and sets their durability for the server itself, without a connection or a Redis port.
+//! [`Inspector`]: reads Redis keys and sets their durability, without a connection or a Redis port.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};

@@ -4,7 +4,7 @@
 //! when a read barrier that started after them has confirmed leadership, and every entry that they may
 //! have seen is committed. Neither waits for the partition, which may already be running the next call.
 //!
-//! With asynchronous commit, replies leave at once while the [`Tail`] allows that, and a tick closes the batch.
+//! With asynchronous commit, replies leave at once while the [`Tail`] allows it. A tick closes the batch.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Direct writes share a batch with calls, and wait for its commit unless the partition commits asynchronously.
+//! Direct writes share a batch with calls, and wait for its commit unless that is asynchronous.
 
 use std::time::Duration;
 

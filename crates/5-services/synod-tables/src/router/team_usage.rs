@@ -1,7 +1,7 @@
 //! Measures what each team stores, and purges the deleted tables for which its limits have no room.
 //!
-//! A deletion frees a team's quota at once. The table is then kept only while it fits beside the rest. A table
-//! that an undelete has replaced is never purged early, so it keeps counting.
+//! A deletion frees a team's quota at once. The table is then kept only while it fits beside the rest. A
+//! table that an undelete has replaced is never purged early, so it keeps counting.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, OnceLock, Weak};
