@@ -33,7 +33,7 @@ fn only_the_operators_command_turns_it_on_and_doctor_shows_it() {
     nodes.restart(0);
     assert_eq!(
         run(&nodes, "redis durability --json"),
-        "{\"team\":null,\"durability\":\"async\"}\n"
+        "{\"durability\":\"async\",\"team\":null}\n"
     );
     assert!(run(&nodes, "doctor").contains("Redis commits asynchronously"));
     let mut client = nodes.client(0);

@@ -85,7 +85,7 @@ const EXEMPTIONS: &[(&str, &str)] = &[
          services report, gateway apply --force, gateway rollback, mesh rules delete, \
          mesh rotate --revoke, jobs cancel, users delete, roles revoke, roles delete, \
          access-keys delete, join-tokens delete, alerts rules delete, alerts webhook delete, \
-         workflows cancel --force, workflows retry, \
+         workflows cancel --force, workflows retry --force, \
          members promote, upgrade finish, quotas delete",
     ),
     (
