@@ -6,7 +6,8 @@ use super::help::GROUPS;
 use super::{COLLECTIONS, VERBS, command, singular_of};
 
 /// Commands with subcommands that are not collections, and so are not plural.
-const SUBSYSTEMS: &str = "auth, consensus, gateway, generate, import, mesh, move, redis, sql, upgrade, xds, alerts webhook";
+const SUBSYSTEMS: &str = "auth, consensus, gateway, generate, import, mesh, move, redis, sql, \
+    upgrade, xds, alerts webhook";
 
 /// The verbs and commands that need no `--json`.
 const NOT_REPORTS: &[&str] = &[
