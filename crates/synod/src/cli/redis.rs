@@ -76,7 +76,7 @@ impl Redis {
                 None => read(&api, team).await?,
             };
             if json {
-                return Ok(print_objects(keyspaces.iter().map(|keyspace| json!(keyspace)))?);
+                return print_objects(keyspaces.iter().map(|keyspace| json!(keyspace)));
             }
             Ok(keyspaces.iter().try_for_each(print)?)
         })
