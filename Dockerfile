@@ -1,5 +1,5 @@
 # docker build --build-arg SYNOD_COMMIT="$(git rev-parse --short HEAD)" -t synod:0.5.0 .
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 WORKDIR /source
 COPY . .
 RUN cargo run --locked -p xtask -- licenses target/licenses

@@ -34,7 +34,7 @@ jobs:
           DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends \
             build-essential ca-certificates git procps python3-pip python3-venv
           git config --system --add safe.directory '*'
-          micromamba create -y -q -p /opt/rust -c conda-forge rust=1.95
+          micromamba create -y -q -p /opt/rust -c conda-forge rust=1.100
           echo /opt/rust/bin >>"$GITHUB_PATH"
       - uses: actions/checkout@v6
         with:

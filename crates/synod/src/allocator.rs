@@ -2,15 +2,12 @@
 //!
 //! mimalloc needs less CPU time per request, and more memory.
 
-#[cfg(feature = "mimalloc")]
-mod global;
-
 use synod::jobs::memory_limit::MemoryLimit;
 
 /// Many small buffers live between two turns of the node.
 #[cfg(feature = "mimalloc")]
 #[global_allocator]
-static ALLOCATOR: global::Allocator = global::Allocator;
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Has memory that is freed given back to the system at once, not after a second: for processes that do
 /// nothing but jobs, so that the resident memory is that of the job's budget. A node rather keeps it for what
@@ -103,10 +100,10 @@ mod limits {
 mod mimalloc_option {
     use std::ffi::{c_int, c_void};
 
-    use libmimalloc_sys::{mi_option_set, mi_option_t, mi_register_error};
+    use libmimalloc_sys::{mi_option_purge_delay, mi_option_set, mi_option_t, mi_register_error};
 
-    /// `mi_option_purge_delay` of `mimalloc.h`: for how many milliseconds freed memory is kept.
-    pub const PURGE_DELAY: mi_option_t = 15;
+    /// For how many milliseconds freed memory is kept.
+    pub const PURGE_DELAY: mi_option_t = mi_option_purge_delay;
 
     pub fn set(option: mi_option_t, value: i32) {
         // SAFETY: any thread may set an option at any time; a number that names none is refused.

@@ -254,7 +254,8 @@ impl StateMachine {
     /// Leaves less than one chunk in `unwritten`.
     fn write_leading_chunks(&mut self) -> Result<(), EngineError> {
         let mut written = 0;
-        let result = self.unwritten.ops.chunks_exact(CHUNK_OPERATIONS).try_for_each(|chunk| {
+        let (chunks, _) = self.unwritten.ops.as_chunks::<CHUNK_OPERATIONS>();
+        let result = chunks.iter().try_for_each(|chunk| {
             self.storage.engine.write(WriteBatch { ops: chunk.to_vec() })?;
             written += chunk.len();
             Ok(())

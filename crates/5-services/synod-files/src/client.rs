@@ -91,7 +91,6 @@ impl Files {
     }
 
     /// This page and all that follow. A file that exists throughout is listed exactly once.
-    #[must_use]
     pub fn pages(&self, first: List) -> BoxStream<'_, Result<Page, FileError>> {
         Box::pin(stream::try_unfold(Some(first), move |list| async move {
             let Some(list) = list else { return Ok(None) };

@@ -28,7 +28,7 @@ impl Window {
             Some(if is_fast { size + 1 } else { size - 1 })
                 .filter(|new| (1..=MAX_CHUNKS).contains(new))
         };
-        match self.size.fetch_update(Relaxed, Relaxed, resize) {
+        match self.size.try_update(Relaxed, Relaxed, resize) {
             Ok(_) if is_fast => self.permits.add_permits(1),
             Ok(_) => permit.forget(),
             Err(_) => {}

@@ -137,7 +137,7 @@ async fn pack_queue<K: Kv>(kv: &K, keys: &Keys) -> Result<(), TaskError> {
             let behind = page.get(unpacked..).unwrap_or_default();
             unpacked = 0;
             let singles = behind.chunk_by(|a, b| task_count(a) == 1 && task_count(b) == 1);
-            let full = singles.flat_map(|singles| singles.chunks_exact(MAX_BUNDLE_TASKS));
+            let full = singles.flat_map(|singles| singles.as_chunks::<MAX_BUNDLE_TASKS>().0);
             for neighbours in full.take(MAX_PACKED) {
                 packed += 1;
                 let range = KeyRange { key: neighbours[0].clone(), ..keys.range(kind) };

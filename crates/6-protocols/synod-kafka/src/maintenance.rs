@@ -72,7 +72,7 @@ impl Broker {
         let status = LoopStatus::new("topic-compaction");
         // The round in which each is tried again, and its error.
         let mut paused = BTreeMap::<GroupId, (u64, String)>::new();
-        for round in 0u64.. {
+        for round in 0..u64::MAX {
             let (led, mut result) = (self.next_cleanup(|policy| policy.compacts).await, Ok(()));
             let _attempt = status.long_attempt();
             paused.retain(|_, (until, _)| *until > round);

@@ -7,11 +7,11 @@ use std::sync::Arc;
 
 use ring::digest::{Digest, SHA256, digest};
 use synod_base::readable::hex;
+use synod_client::tls::provider;
 use synod_net::tls::Stream;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
-use tokio_rustls::rustls::crypto::ring::default_provider;
 use tokio_rustls::rustls::pki_types::PrivateKeyDer;
 
 use crate::verifier::{NATIVE_BYTES, Verifier};
@@ -28,7 +28,7 @@ impl EphemeralTls {
         let parameters = rcgen::CertificateParams::new(["synod".to_owned()]).ok()?;
         let certificate = parameters.self_signed(&key).ok()?.der().clone();
         let fingerprint = digest(&SHA256, &certificate);
-        let mut config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+        let mut config = ServerConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
             .ok()?
             .with_no_client_auth()

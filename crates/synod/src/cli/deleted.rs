@@ -143,7 +143,7 @@ impl PurgeFlags {
         let table = kind.catalog_name(name);
         let current = match remote.describe_table(&table).await {
             Err(TableError::NoSuchTable(_)) => None,
-            found => Some(found?.id()).filter(|_| self.id.is_none()),
+            found => self.id.is_none().then_some(found?.id()),
         };
         let id = match (current, &kept[..]) {
             (Some(id), _) => delete.await.map(|_| id)?,

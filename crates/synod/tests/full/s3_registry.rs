@@ -37,15 +37,15 @@ fn pushed_images_survive_the_kill_of_each_node() {
         wait_for("a registry", TIMEOUT, || TcpStream::connect(port(HTTP, node)).ok());
         registry
     });
-    for victim in 0..3 {
+    for (victim, node) in cluster.nodes.iter_mut().enumerate() {
         let mut push = start("push", victim + 1, victim);
         push.wait_for_output(|tags| tags.lines().count() >= 2);
-        cluster.nodes[victim].kill();
+        node.kill();
         fs::write(folder.join(format!("killed-{victim}")), "").unwrap();
         finish(push);
         finish(start("pull", victim + 2, victim));
-        cluster.nodes[victim].start();
-        cluster.nodes[victim].wait_ready();
+        node.start();
+        node.wait_ready();
     }
     finish(start("pull", 2, 2));
     finish(start("check_rights", 0, 0));

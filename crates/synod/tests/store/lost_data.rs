@@ -79,13 +79,13 @@ fn two_clusters_under_one_name_are_kept_apart_and_reported() {
     put(1, "new");
     cluster.nodes[0].start();
 
-    for node in 0..3 {
+    for (node, member) in cluster.nodes.iter_mut().enumerate() {
         let report = wait_for("the doctor's finding", TIMEOUT, || {
             let (is_healthy, report) = run(node, &["doctor"]);
             (!is_healthy && report.contains("n2, n3")).then_some(report)
         });
         assert!(report.contains("two clusters"), "{report}");
-        let log = cluster.nodes[node].process().stderr();
+        let log = member.process().stderr();
         let is_logged =
             |line: &str| line.contains("ERROR") && line.contains("empty data directory");
         assert!(log.lines().any(is_logged), "{log}");

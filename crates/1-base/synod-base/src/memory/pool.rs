@@ -55,7 +55,7 @@ impl Pool {
         let add = |own: u64| {
             Some(own + bytes).filter(|sum| is_small || (is_open && *sum <= self.limit_bytes / 2))
         };
-        self.allowance_bytes.fetch_update(SeqCst, SeqCst, add).is_ok()
+        self.allowance_bytes.try_update(SeqCst, SeqCst, add).is_ok()
     }
 
     /// The caller then releases the memory.

@@ -55,7 +55,7 @@ fn random_key(db: &mut Db, _: &mut Args<'_>) -> Result<Reply> {
     let (start, mut names) = (db.rng.u64(..), Vec::new());
     for cursor in [start, 0] {
         let mut count = RANDOM_KEY_CANDIDATES.saturating_sub(names.len() as u64);
-        let mut next = Some(cursor).filter(|_| count > 0);
+        let mut next = (count > 0).then_some(cursor);
         while let Some(cursor) = next {
             let (more, after) = page(db, &Scan { cursor, count, ..Scan::default() })?;
             next = after.filter(|_| more.is_empty());

@@ -99,7 +99,7 @@ impl Leader {
                 })
             }
         };
-        self.origin = Some(batch_id.lane).filter(|_| !self.db.written.is_empty());
+        self.origin = (!self.db.written.is_empty()).then_some(batch_id.lane);
         if let Err(CommandError::Halt(halt)) = &done
             && let Halt::Wait { kind, timeout, words } = &**halt
         {

@@ -114,6 +114,7 @@ pub fn server_name(address: &str) -> Result<ServerName<'static>, InvalidDnsNameE
 #[must_use]
 pub fn provider() -> Arc<CryptoProvider> {
     static PROVIDER: OnceLock<Arc<CryptoProvider>> = OnceLock::new();
+    #[expect(deprecated, reason = "certificates, ACME and S3 use ring, and one library suffices")]
     PROVIDER.get_or_init(|| Arc::new(ring::default_provider())).clone()
 }
 

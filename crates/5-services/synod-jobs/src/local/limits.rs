@@ -28,7 +28,7 @@ impl SkipLimit {
 
     /// Takes one; `false` if there is none.
     pub fn take(&self) -> bool {
-        self.left.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_ok()
+        self.left.try_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_ok()
     }
 
     /// The error for the failure that exceeds the limit.

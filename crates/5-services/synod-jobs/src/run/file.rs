@@ -106,7 +106,9 @@ pub fn read_index(path: &Path) -> Result<RunIndex, JobError> {
         return Err(damaged("index checksum mismatch"));
     }
     let sections = index
-        .chunks_exact(SECTION_BYTES)
+        .as_chunks::<SECTION_BYTES>()
+        .0
+        .iter()
         .map(|entry| Section {
             offset: le_u64(entry, 0),
             bytes: le_u64(entry, 8),

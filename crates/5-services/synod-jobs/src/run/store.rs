@@ -41,7 +41,7 @@ impl MemoryBudget {
     /// Takes `bytes` if they are free.
     pub fn try_take(self: &Arc<Self>, bytes: u64) -> Option<Reservation> {
         let fits = |used: u64| used.checked_add(bytes).filter(|&sum| sum <= self.limit_bytes);
-        self.used_bytes.fetch_update(Relaxed, Relaxed, fits).ok()?;
+        self.used_bytes.try_update(Relaxed, Relaxed, fits).ok()?;
         Some(Reservation { budget: Arc::clone(self), bytes })
     }
 }

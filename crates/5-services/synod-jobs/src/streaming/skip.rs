@@ -90,7 +90,7 @@ impl BufferedPairs {
 
     fn forward(&mut self, take: &mut TakePair<'_>) -> Result<(), JobError> {
         let mut start = 0;
-        for ends in self.ends.chunks_exact(2) {
+        for ends in self.ends.as_chunks::<2>().0 {
             take(&self.bytes[start..ends[0]], &self.bytes[ends[0]..ends[1]])?;
             start = ends[1];
         }

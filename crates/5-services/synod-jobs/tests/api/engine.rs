@@ -188,7 +188,7 @@ impl Fragile {
 }
 
 fn once_less(counter: &AtomicU64) -> bool {
-    counter.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |n| n.checked_sub(1)).is_ok()
+    counter.try_update(Ordering::Relaxed, Ordering::Relaxed, |n| n.checked_sub(1)).is_ok()
 }
 
 impl Job for Fragile {

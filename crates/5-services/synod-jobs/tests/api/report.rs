@@ -78,7 +78,7 @@ impl Job for Fragile {
     fn map(&self, record: Record<'_>, out: &mut Emitter<'_, Self>) {
         out.emit(record.bytes, b"");
         let less = |left: u64| left.checked_sub(1);
-        let panics = || self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less).is_ok();
+        let panics = || self.0.try_update(Ordering::Relaxed, Ordering::Relaxed, less).is_ok();
         assert!(record.bytes != b"bad" || !panics(), "cannot take `bad`");
     }
 

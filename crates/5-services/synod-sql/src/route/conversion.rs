@@ -251,7 +251,7 @@ impl ColumnSchema {
     pub(super) fn number_of_label(&self) -> Vec<String> {
         let mut labels = Vec::<String>::new();
         let pieces = Vec::from_iter(self.column_type.split('\''));
-        for pair in pieces.chunks_exact(2) {
+        for pair in pieces.as_chunks::<2>().0 {
             let text = Vec::from_iter(
                 pair[1].split("\\\\").map(|part| part.replace("\\n", "\n").replace("\\r", "\r")),
             )

@@ -66,7 +66,7 @@ impl Parser<'_> {
         }
         let (mut assigned, mut missing_list) = (Vec::new(), Some(self.end()));
         if self.eat("(") {
-            missing_list = Some(self.end()).filter(|_| self.is(")"));
+            missing_list = self.is(")").then(|| self.end());
             while !self.eat(")") {
                 match self.eat("@") {
                     true => self.variable(),

@@ -85,7 +85,7 @@ impl Resources {
 
 /// `None` without an IP address and port: one host name makes clients reject all endpoints.
 pub(super) fn socket_of(instance: &Instance) -> Option<(IpAddr, u16)> {
-    Some((instance.host.parse().ok()?, instance.port)).filter(|_| instance.port != 0)
+    (instance.port != 0).then_some((instance.host.parse().ok()?, instance.port))
 }
 
 fn listener(name: String) -> pb::Listener {

@@ -89,7 +89,7 @@ impl Values {
             text.parse::<i64>().ok().filter(|own| (min..=max).contains(own)).map(|n| n.to_string())
         };
         let list = |is_valid: &dyn Fn(&str) -> bool| {
-            Some(items(text).join(",")).filter(|_| items(text).into_iter().all(is_valid))
+            items(text).into_iter().all(is_valid).then(|| items(text).join(","))
         };
         let is_digits = |own: &str| !own.is_empty() && own.bytes().all(|b| b.is_ascii_digit());
         match self {

@@ -22,7 +22,7 @@ pub struct Element {
 impl Element {
     /// Returns the root, whose name must start with `root`: some clients append `Request`.
     pub fn parse(bytes: &[u8], root: &str) -> Result<Element> {
-        let mut reader = Reader::from_str(utf8(bytes)?);
+        let mut reader = Reader::from_str(str::from_utf8(bytes).map_err(malformed)?);
         reader.config_mut().expand_empty_elements = true;
         let (mut current, mut parents, mut count) = (Element::default(), Vec::new(), 0);
         loop {
@@ -31,7 +31,7 @@ impl Element {
                     return Err(malformed("it has too many elements, or nests too deeply"));
                 }
                 Event::Start(start) => {
-                    let name = utf8(start.local_name().as_ref())?.to_owned();
+                    let name = start.local_name().as_ref().to_owned();
                     parents.push(std::mem::replace(
                         &mut current,
                         Element { name, ..Element::default() },
@@ -44,10 +44,10 @@ impl Element {
                     let child = std::mem::replace(&mut current, parent);
                     current.children.push(child);
                 }
-                Event::Text(text) => current.text += utf8(&text)?,
-                Event::CData(text) => current.text += utf8(&text)?,
+                Event::Text(text) => current.text += &text,
+                Event::CData(text) => current.text += &text,
                 Event::GeneralRef(name) => {
-                    current.text += &unescape(&format!("&{};", utf8(&name)?)).map_err(malformed)?
+                    current.text += &unescape(&format!("&{};", &*name)).map_err(malformed)?
                 }
                 Event::DocType(_) => return Err(malformed("it has a document type")),
                 Event::Eof => break,
@@ -74,10 +74,6 @@ impl Element {
 /// The error for a document that cannot be used.
 pub fn malformed(why: impl Display) -> S3Error {
     Code::MalformedXML.because(format!("the XML is invalid: {:.200}", why.to_string()))
-}
-
-fn utf8(bytes: &[u8]) -> Result<&str> {
-    str::from_utf8(bytes).map_err(malformed)
 }
 
 const MAX_DEPTH: usize = 8;

@@ -193,7 +193,8 @@ async fn record(cluster: &Cluster, primary: &mut Link) -> Result<Option<Arc<Cata
         catalog.programs = next.clone();
         Ok(())
     };
-    Ok(Some(cluster.store.update(replace).await?).filter(|_| next == found))
+    let updated = cluster.store.update(replace).await?;
+    Ok((next == found).then_some(updated))
 }
 
 /// The records that the catalog should have.

@@ -187,8 +187,8 @@ async fn what_needs_a_leader_ends_on_a_node_that_is_left_alone_and_all_else_goes
             while kv.range(line()).await.unwrap().into_inner().count < 3 {
                 tokio::task::yield_now().await;
             }
-            for i in 1..3 {
-                cluster.servers[i].take().unwrap().stop().unwrap();
+            for server in &mut cluster.servers[1..3] {
+                server.take().unwrap().stop().unwrap();
             }
         };
         tokio::join!(

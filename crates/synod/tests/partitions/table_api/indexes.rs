@@ -78,7 +78,7 @@ async fn a_scan_on_any_node_has_each_acknowledged_transaction_and_no_expired_row
         let txn = rows.fold(Transaction::default(), |txn, (table, id)| {
             txn.put(table, id, device("ann", seen))
         });
-        tables.commit_transaction(txn.request_id(&seen.to_string())).await.unwrap();
+        tables.commit_transaction(txn.request_id(seen.to_string())).await.unwrap();
         for table in ["a", "b"] {
             assert_eq!(keys(&reader, table, IndexScan::new("i").equal(seen)).await, ["1", "2"]);
             assert_eq!(keys(&reader, table, IndexScan::new("i").below(seen)).await, [""; 0]);

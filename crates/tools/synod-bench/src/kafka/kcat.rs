@@ -35,7 +35,7 @@ fn run(address: SocketAddr, topic: &Topic, seconds: f64) -> Result<Outcome> {
     let count = CHUNK_BYTES.div_ceil(topic.record_bytes);
     let mut lines = Vec::new();
     for _ in 0..count {
-        lines.extend((0..topic.record_bytes).map(|_| fastrand::u8(b' '..)).chain([b'\n']));
+        lines.extend((0..topic.record_bytes).map(|_| fastrand::u8(b' '..)).chain(*b"\n"));
     }
     let mut kcat = Command::new("kcat");
     kcat.args(["-P", "-b", &address.to_string(), "-t", &topic.name]).stdin(Stdio::piped());

@@ -151,7 +151,7 @@ fn timed(command: &mut Command) -> Result<Usage> {
     let Ok(printed) = has_ended.recv_timeout(TIMEOUT) else {
         bail!("{what} takes longer than {} s", TIMEOUT.as_secs());
     };
-    let mut child = running.0.take().context("it was started")?;
+    let child = running.0.take().context("it was started")?;
     let used = child.wait4()?;
     let seconds = start.elapsed().as_secs_f64();
     if !used.status.success() {

@@ -86,7 +86,7 @@ pub(super) fn run_one(
     }
     command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log.try_clone()?);
     let started = Instant::now();
-    let ended = command.spawn().and_then(|mut child| child.wait4());
+    let ended = command.spawn().and_then(|child| child.wait4());
     let ended = ended.with_context(|| format!("cannot run {command:?}"))?;
 
     let mut bytes = Vec::new();

@@ -102,7 +102,7 @@ fn unpack_zip(reader: BufReader<File>, target: &mut Target) -> io::Result<()> {
     let mut archive = zip::ZipArchive::new(reader).map_err(io::Error::other)?;
     for at in 0..archive.len() {
         let mut entry = archive.by_index(at).map_err(io::Error::other)?;
-        let name = entry.name().to_owned();
+        let name = entry.name().map_err(io::Error::other)?.into_owned();
         let mode = entry.unix_mode();
         if entry.is_symlink() {
             let mut leads_to = String::new();

@@ -69,7 +69,7 @@ fn read(text: &str) -> Result<Vec<Property>, ConfError> {
             .map_err(|error| ConfError::Syntax { offset: reader.error_position(), error })?;
         match event {
             Event::Start(tag) => {
-                let name = String::from_utf8_lossy(tag.name().as_ref()).into_owned();
+                let name = tag.name().as_ref().to_owned();
                 check_place(&open, &name, seen_root)?;
                 seen_root = true;
                 if name == "property" {
@@ -84,14 +84,8 @@ fn read(text: &str) -> Result<Vec<Property>, ConfError> {
                     found.push(std::mem::take(&mut property));
                 }
             }
-            Event::Text(text) => {
-                let text = text.decode()?;
-                add_text(&open, &mut property, &text);
-            }
-            Event::CData(data) => {
-                let text = data.decode()?;
-                add_text(&open, &mut property, &text);
-            }
+            Event::Text(text) => add_text(&open, &mut property, &text),
+            Event::CData(data) => add_text(&open, &mut property, &data),
             Event::GeneralRef(reference) => {
                 add_text(&open, &mut property, &of_reference(&reference)?);
             }
@@ -126,9 +120,9 @@ fn of_attributes(tag: &BytesStart<'_>) -> Result<Property, ConfError> {
         let attribute = attribute?;
         let value = attribute.normalized_value(quick_xml::XmlVersion::Implicit1_0)?.into_owned();
         match attribute.key.as_ref() {
-            b"name" => property.name = value,
-            b"value" => property.value = Some(value),
-            b"final" => property.last = value,
+            "name" => property.name = value,
+            "value" => property.value = Some(value),
+            "final" => property.last = value,
             _ => {}
         }
     }
@@ -153,8 +147,7 @@ fn of_reference(reference: &BytesRef<'_>) -> Result<String, ConfError> {
     if let Some(character) = reference.resolve_char_ref()? {
         return Ok(character.to_string());
     }
-    let name = reference.decode()?;
-    match name.as_ref() {
+    match &**reference {
         "lt" => Ok("<".to_owned()),
         "gt" => Ok(">".to_owned()),
         "amp" => Ok("&".to_owned()),

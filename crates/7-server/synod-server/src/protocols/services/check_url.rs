@@ -94,7 +94,7 @@ impl CheckUrl {
     pub(super) fn basic_authorization(&self) -> Option<String> {
         let userinfo = self.userinfo.as_deref()?;
         let (name, password) = userinfo.split_once(':').unwrap_or((userinfo, ""));
-        let both = percent_decode_str(name).chain([b':']).chain(percent_decode_str(password));
+        let both = percent_decode_str(name).chain(*b":").chain(percent_decode_str(password));
         Some(format!("Basic {}", STANDARD.encode(Vec::from_iter(both))))
     }
 

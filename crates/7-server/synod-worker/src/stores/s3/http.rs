@@ -87,7 +87,8 @@ impl Connector for Http {
         tcp.set_keepalive(Some(KEEPALIVE));
         tcp.set_keepalive_interval(Some(KEEPALIVE));
         tcp.set_keepalive_retries(Some(3));
-        let tls = HttpsConnectorBuilder::new().with_native_roots();
+        let tls = HttpsConnectorBuilder::new()
+            .with_provider_and_native_roots(synod_client::tls::provider());
         Ok(match tls {
             Ok(tls) => {
                 let schemes = if plain { tls.https_or_http() } else { tls.https_only() };

@@ -36,7 +36,7 @@ pub(super) async fn pass_on(etcd: &Etcd, synod: &Synod) -> Outcome {
                     return Err(EtcdError::Request(error).into());
                 }
                 Err(error) => {
-                    Failure::from(error).report();
+                    let _exit_code = Failure::from(error).report();
                     alive.extend_from_slice(ids);
                 }
             }
