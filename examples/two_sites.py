@@ -51,7 +51,7 @@ def main(stack: ExitStack) -> None:
     print(f"healed: Tokyo sees that the lock belongs to {tokyo_locks.call('GET lock')}")
 
 
-def start_sites(stack: ExitStack, network: "Network") -> tuple["Node", "Node"]:
+def start_sites(stack: ExitStack, network: Network) -> tuple[Node, Node]:
     paris, tokyo = Node(stack, "paris"), Node(stack, "tokyo")
     for node in paris, tokyo:
         node.start()
@@ -61,7 +61,7 @@ def start_sites(stack: ExitStack, network: "Network") -> tuple["Node", "Node"]:
     return paris, tokyo
 
 
-def start_lock_cluster(stack: ExitStack, network: "Network") -> tuple["Node", "Node"]:
+def start_lock_cluster(stack: ExitStack, network: Network) -> tuple[Node, Node]:
     nodes = [Node(stack, name) for name in ["paris1", "paris2", "tokyo1"]]
     members = ",".join(f"{node.name}={network.proxy(node.peer_port)}" for node in nodes)
     for node in nodes:

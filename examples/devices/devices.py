@@ -16,7 +16,7 @@ def onboard(run: synod.Run, request: dict[str, Any]) -> list[str]:
     registered = run.step("register", partial(register, owner, models))
     try:
         run.receive("confirmed", timeout=request.get("seconds", 24 * 3600))
-    except (TimeoutError, synod.RunCanceled):
+    except TimeoutError, synod.RunCanceled:
         run.step("unregister", partial(unregister, owner, registered))
         raise
 

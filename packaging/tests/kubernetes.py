@@ -76,7 +76,7 @@ class Kubernetes:
         data = self.read("api/v1", f"secrets/{name}")["data"]
         return {key: base64.b64decode(value).decode() for key, value in data.items()}
 
-    def start_pod(self, name: str, owner: Object) -> "Pod":
+    def start_pod(self, name: str, owner: Object) -> Pod:
         """Starts a pod of a StatefulSet or a Job."""
         spec = owner["spec"]["template"]["spec"]
         volumes = list(spec.get("volumes", []))
@@ -93,7 +93,7 @@ class Kubernetes:
             host = f"{name}.{service}.{NAMESPACE}.svc.cluster.local"
         return self.run_pod(host, {"metadata": {"name": name}, "spec": spec | {"volumes": volumes}})
 
-    def run_pod(self, host: str, pod: Object) -> "Pod":
+    def run_pod(self, host: str, pod: Object) -> Pod:
         [container] = pod["spec"]["containers"]
         paths = {volume["name"]: self.volume(volume) for volume in pod["spec"]["volumes"]}
         mounts = {mount["mountPath"]: paths[mount["name"]] for mount in container.get("volumeMounts", [])}

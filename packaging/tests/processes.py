@@ -9,7 +9,6 @@ import unittest
 import urllib.request
 from collections.abc import Callable
 from pathlib import Path
-from typing import TypeVar
 
 ROOT = Path(__file__).resolve().parents[2]
 TARGET = ROOT / os.environ.get("CARGO_TARGET_DIR", "target")
@@ -23,8 +22,6 @@ NODE_VARIABLES = [
     if name in os.environ
 ]
 UNSHARE = ["unshare", "--net", "--mount", "--pid", "--mount-proc", "--kill-child"]
-
-T = TypeVar("T")
 
 
 class CommandFailed(OSError):
@@ -43,7 +40,7 @@ def get(url: str) -> str:
         return str(response.read().decode())
 
 
-def wait_for(what: str, look: Callable[..., T], *arguments: object) -> T:
+def wait_for[T](what: str, look: Callable[..., T], *arguments: object) -> T:
     """Polls until the result is true. Failed commands and connections are retried."""
     deadline, last = time.monotonic() + TIMEOUT_SECONDS, None
     while time.monotonic() < deadline:

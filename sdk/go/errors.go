@@ -102,14 +102,13 @@ func parseError(status int, body []byte) (outcome, error) {
 }
 
 func hasCode(err error, code string) bool {
-	var response *Error
-	return errors.As(err, &response) && response.Code == code
+	response, ok := errors.AsType[*Error](err)
+	return ok && response.Code == code
 }
 
 // isTransient reports whether background work should try again later. That includes a full disk.
 func isTransient(err error) bool {
-	var response *Error
-	if errors.As(err, &response) {
+	if response, ok := errors.AsType[*Error](err); ok {
 		return response.Status >= 500
 	}
 	return errors.Is(err, ErrUnavailable) || errors.Is(err, ErrOutcomeUnknown)

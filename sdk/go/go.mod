@@ -1,3 +1,3 @@
 module github.com/synod-db/synod/sdk/go
 
-go 1.24
+go 1.27

@@ -70,13 +70,11 @@ func post(client *http.Client, url, body string, result any) {
 func concurrently(n int, f func(int)) {
 	var group sync.WaitGroup
 	for first := range 4 {
-		group.Add(1)
-		go func() {
-			defer group.Done()
+		group.Go(func() {
 			for i := first; i < n; i += 4 {
 				f(i)
 			}
-		}()
+		})
 	}
 	group.Wait()
 }

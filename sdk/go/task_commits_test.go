@@ -179,8 +179,7 @@ func TestAFunctionOfOnlyTasksCommitsOnce(t *testing.T) {
 
 // duplicateIn returns the zero value for any other error.
 func duplicateIn(err error) synod.TaskName {
-	var duplicate *synod.DuplicateTaskError
-	if errors.As(err, &duplicate) {
+	if duplicate, ok := errors.AsType[*synod.DuplicateTaskError](err); ok {
 		return duplicate.Task
 	}
 	return synod.TaskName{}

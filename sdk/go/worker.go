@@ -155,13 +155,11 @@ func (w *worker) claim(ctx context.Context, count int, wait time.Duration) {
 		// As a child of the lease's, it would never be freed.
 		taskCtx, stop := context.WithCancelCause(context.WithoutCancel(w.lease.ctx))
 		task.State, task.Queue, w.held[task] = "running", w.name, heldTask{time.Now(), stop}
-		w.handlers.Add(1)
-		go w.handle(taskCtx, stop, task)
+		w.handlers.Go(func() { w.handle(taskCtx, stop, task) })
 	}
 }
 
 func (w *worker) handle(ctx context.Context, stop context.CancelCauseFunc, task *Task) {
-	defer w.handlers.Done()
 	var result Value
 	err := errors.New("the handler ended its goroutine")
 	defer func() {

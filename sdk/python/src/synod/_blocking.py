@@ -14,7 +14,7 @@ from typing import Any, Self, Unpack
 from . import aio
 from ._encoding import Key, decode
 from ._errors import ChannelClosed, LeaseLost
-from ._loop import T, background_loop, blocking, run
+from ._loop import background_loop, blocking, run
 from ._transaction import TaskOptions, _Effects
 from .aio._indexes import IndexScan, IndexScanOptions, IndexValue
 from .aio._run import Raised, StepOptions, is_interruption, value_of
@@ -313,7 +313,7 @@ class Client:
     def channel(self, name: str) -> Channel:
         return Channel(self._aio.channel(name))
 
-    def transact(self, function: Callable[[Scope], T], *, request_id: str | None = None) -> T:
+    def transact[T](self, function: Callable[[Scope], T], *, request_id: str | None = None) -> T:
         """Runs a function as one transaction, and returns its result. An exception discards its writes.
 
         It runs again if a row that it has read changes, so it should have no other effects. Conflicts

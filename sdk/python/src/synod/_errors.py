@@ -114,7 +114,7 @@ def from_response(status: int, body: bytes) -> Error:
     try:
         fields = json.loads(body)
         message, code, happened = fields["error"], fields["code"], fields["happened"]
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         # A proxy may answer 503 after it has forwarded the request.
         text = body[:200].decode(errors="replace")
         message = f"HTTP status {status} from a proxy, or from a node older than this package: {text}"

@@ -6,10 +6,7 @@ import os
 import selectors
 import threading
 from collections.abc import Callable, Coroutine
-from typing import Any, Concatenate, ParamSpec, TypeVar
-
-P = ParamSpec("P")
-T = TypeVar("T")
+from typing import Any, Concatenate
 
 # By process ID, because a forked child does not inherit the thread.
 _loops: dict[int, asyncio.AbstractEventLoop] = {}
@@ -27,7 +24,7 @@ def background_loop() -> asyncio.AbstractEventLoop:
     return _loops[pid]
 
 
-def run(coroutine: Coroutine[Any, Any, T]) -> T:
+def run[T](coroutine: Coroutine[Any, Any, T]) -> T:
     future = asyncio.run_coroutine_threadsafe(coroutine, background_loop())
     try:
         return future.result()
@@ -35,7 +32,7 @@ def run(coroutine: Coroutine[Any, Any, T]) -> T:
         future.cancel()  # After KeyboardInterrupt.
 
 
-def blocking(
+def blocking[**P, T](
     method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]],
 ) -> Callable[Concatenate[Any, P], T]:
     """A method with the same signature that calls `method` on `self._aio` and waits for it."""

@@ -3,12 +3,10 @@
 from collections import defaultdict
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Literal, Self, TypedDict, Unpack
+from typing import Any, Literal, Self, TypedDict, Unpack
 
 from ._encoding import Fields, Key, decode, encode, encode_key, given, to_json
-
-if TYPE_CHECKING:
-    from .aio._worker import Task
+lazy from .aio._worker import Task  # It imports this module.
 
 
 class AttemptOptions(TypedDict, total=False):
@@ -141,7 +139,7 @@ class _Effects:
         """
         return self._step("cancel", queue=queue, id=id)
 
-    def finish(self, task: "Task", result: object = None) -> Self:
+    def finish(self, task: Task, result: object = None) -> Self:
         """Makes the running task succeed with this commit. Only one attempt can; others get `LeaseLost`."""
         if "finish" in self._steps:
             raise ValueError("a transaction can finish only one task")

@@ -1,4 +1,4 @@
-"""Connects with the checks that are the default from Python 3.13 on: strict_tls.py PORT CA [CERT KEY].
+"""Connects with Python's default checks, which are strict: strict_tls.py PORT CA [CERT KEY].
 
 Prints the serial number of the server's certificate, or the reason why TLS failed.
 """
@@ -8,7 +8,6 @@ import ssl
 import sys
 
 context = ssl.create_default_context(cafile=sys.argv[2])
-context.verify_flags |= ssl.VERIFY_X509_STRICT | ssl.VERIFY_X509_PARTIAL_CHAIN
 # In TLS 1.2, a client learns during the handshake that it is rejected.
 context.maximum_version = ssl.TLSVersion.TLSv1_2
 if len(sys.argv) > 3:

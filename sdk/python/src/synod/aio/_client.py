@@ -3,7 +3,7 @@
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import fields
-from typing import Literal, Self, TypeVar, Unpack
+from typing import Literal, Self, Unpack
 
 from .._encoding import path
 from .._errors import LeaseLost
@@ -18,8 +18,6 @@ from ._tables import Table, commit
 from ._topics import Topic
 from ._transport import ClientOptions, Effect, Transport
 from ._workflows import Workflows
-
-T = TypeVar("T")
 
 
 class Client:
@@ -55,7 +53,7 @@ class Client:
         """Applies all steps once, or raises `ConditionFailed` and applies none."""
         return await commit(self._transport, transaction)
 
-    async def transact(
+    async def transact[T](
         self, function: Callable[[Scope], Awaitable[T]], *, request_id: str | None = None
     ) -> T:
         """Runs a function as one transaction, and returns its result. An exception discards its writes.

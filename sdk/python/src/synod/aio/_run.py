@@ -87,11 +87,11 @@ class Run:
         seconds = None if timeout is None else max(timeout, 0)
         return await self._once("wait", name, **given(signal=signal or name, timeout_seconds=seconds))
 
-    async def child(self, name: str, workflow: str, payload: object = None) -> "Child":
+    async def child(self, name: str, workflow: str, payload: object = None) -> Child:
         """Starts another run in this queue, which goes on whatever happens to this one."""
         return Child(name, await self._once("child", name, workflow=workflow, payload=to_json(payload)))
 
-    async def join(self, child: "Child") -> Any:
+    async def join(self, child: Child) -> Any:
         """Waits for the result of a child. Raises `RunFailed` if that has failed or was canceled."""
         try:
             return await self._once("wait", f"{child.name}:result", child=child.id)

@@ -5,7 +5,7 @@ import json
 import uuid
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal
 from urllib.parse import urlencode
 
 from .._encoding import Fields, given, path, to_json
@@ -15,7 +15,6 @@ from ._run import Raised, Run, is_interruption
 from ._transport import Effect, Transport, polls
 from ._worker import Task
 
-F = TypeVar("F")
 RunState = Literal["running", "waiting", "succeeded", "failed", "canceled"]
 
 
@@ -144,7 +143,7 @@ class Workflows:
         await self._queue.work(handle, slots=slots, ttl=ttl, stop=stop)
 
 
-def function_of(run: Run, functions: Mapping[str, F]) -> F:
+def function_of[F](run: Run, functions: Mapping[str, F]) -> F:
     """The error fails only the task's attempt, so a worker with newer code can take the run."""
     if (workflow := run._resumed["workflow"]) not in functions:
         raise LookupError(f"the worker does not know the workflow {workflow}")

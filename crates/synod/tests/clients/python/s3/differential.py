@@ -149,7 +149,7 @@ def listing(operation: str, prefix: str, delimiter: str, size: int, s3: Any) -> 
     return entries
 
 
-def random_request(keys: list[str]) -> "partial[Any]":
+def random_request(keys: list[str]) -> partial[Any]:
     key, other = [rng.choice(["", "", "", "/", "//"]) + own for own in rng.sample(keys, 2)]
     body, first = rng.randbytes(rng.choice([0, 1, 9, 9, 20_000])), rng.randrange(12)
     written: list[dict[str, Any]] = [{}, {"IfNoneMatch": "*"}, {"ContentType": "a/b", "Metadata": {"a": "%41 +b"}}]
