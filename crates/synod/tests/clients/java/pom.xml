@@ -3,6 +3,9 @@
   <groupId>client</groupId>
   <artifactId>client</artifactId>
   <version>0</version>
+  <properties>
+    <maven.compiler.release>25</maven.compiler.release>
+  </properties>
   <dependencies>
     <dependency>
       <groupId>io.etcd</groupId>
