@@ -59,10 +59,11 @@ pub fn target_dir() -> PathBuf {
     profile_dir().parent().expect("a profile has a target directory").to_owned()
 }
 
-/// `target/debug`, for a test binary in `target/debug/deps`.
+/// `target/debug`, for a test binary in `target/debug/build/PACKAGE/HASH/out`.
 fn profile_dir() -> PathBuf {
     let test = std::env::current_exe().expect("the test binary has a path");
-    test.ancestors().nth(2).expect("cargo puts tests two levels down").to_owned()
+    let profile = test.ancestors().find(|directory| directory.join(".cargo-lock").exists());
+    profile.expect("cargo puts tests below the directory of their profile").to_owned()
 }
 
 /// A file or directory under `crates/synod/tests`.
