@@ -47,6 +47,7 @@ type Run struct {
 	workflows Workflows
 	turn      uint64
 	stored    map[string]StepInfo // Those that the function has not reached yet.
+	known     int                 // The number of steps whose outcome the worker has.
 	mustReach bool
 	usedNames map[string]bool
 	isBusy    bool
@@ -88,14 +89,14 @@ func (w Workflows) Work(ctx context.Context, options WorkOptions, functions map[
 			return fmt.Errorf("the worker does not know the workflow %s", resumed.Run.Workflow)
 		}
 		run := &Run{ID: resumed.Run.ID, Payload: resumed.Run.Payload, ctx: ctx, workflows: w,
-			turn: resumed.Run.Turn, mustReach: resumed.Run.MustReachSteps,
+			turn: resumed.Run.Turn, known: len(resumed.Run.Steps), mustReach: resumed.Run.MustReachSteps,
 			stored: map[string]StepInfo{}, usedNames: map[string]bool{}}
 		for _, step := range resumed.Run.Steps {
 			run.stored[step.Name] = step
 		}
 		if err = run.takeTurn(function); errors.Is(err, ErrInvalid) {
 			// Another attempt would be refused too.
-			_, err = run.post("end", fields{"error": err.Error()})
+			_, err = run.post("end", fields{"aborted": err.Error()})
 		}
 		return err
 	})
@@ -249,6 +250,7 @@ func (r *Run) accept(outcome StepInfo, err error) {
 		r.interrupt(err)
 	}
 	r.isBusy = false
+	r.known++
 }
 
 func (r *Run) interrupt(err error) {
@@ -259,7 +261,7 @@ func (r *Run) interrupt(err error) {
 }
 
 func (r *Run) post(action string, body fields) (outcome StepInfo, err error) {
-	body["turn"] = r.turn
+	body["turn"], body["known_steps"] = r.turn, r.known
 	err = r.workflows.post(r.ctx, idempotent, r.ID, action, body, &outcome)
 	return outcome, err
 }

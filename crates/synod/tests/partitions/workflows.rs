@@ -310,8 +310,10 @@ async fn an_invalid_task_and_a_failed_child_that_nobody_joins_raise_the_alert() 
     }
     let node = Node::start().await;
     assert!(node.runs.start_task("billing/ok", "r", &()).await.is_err());
-    assert!(node.runs.schedule_task("gated", &"s".repeat(110), &()).await.is_err());
-    node.runs.schedule_task("gated", "s", &()).await.unwrap();
+    assert!(
+        node.runs.set_schedule(&"s".repeat(110), "0 0 1 1 *", "UTC", "gated", &()).await.is_err()
+    );
+    node.runs.set_schedule("s", "0 0 1 1 *", "UTC", "gated", &()).await.unwrap();
     node.run("tables describe q_synod-runs");
     let _worker = node.work(definitions().with("forget", forget));
     node.run("tasks submit q billing/ok --id bad --attempts 1");
@@ -334,6 +336,46 @@ async fn a_restored_table_continues_its_runs_after_their_stored_steps() {
     node.run(&format!("backups restore {backup} --table q_synod-runs --replace"));
     node.run("workflows signal q r yes 2");
     assert_eq!((node.result("r").await, node.count("reserve").await), (Ok(json!(2)), 1));
+}
+
+#[tokio::test]
+async fn a_restored_table_has_the_runs_that_no_worker_had_begun() {
+    let node = Node::start().await;
+    let task = node.runs.start_task("confirm", "r", &1).await.unwrap();
+    node.remote.commit_transaction(Transaction::default().enqueue("q", task)).await.unwrap();
+    let backup = node.cluster.folder().join("backup").display().to_string();
+    node.run(&format!("backups create {backup}"));
+    let _worker = node.work(definitions());
+    node.result("r").await.unwrap();
+    let report = node.run(&format!("backups restore {backup} --table q_synod-runs --replace"));
+    assert!(report.contains("started 1 run that"), "{report}");
+    node.result("r").await.unwrap();
+    assert_eq!(node.count("reserve").await, 2);
+}
+
+#[tokio::test]
+async fn a_start_is_refused_if_its_run_could_not_keep_its_promises() {
+    let node = Node::start().await;
+    node.run("tasks partitions old 0");
+    let refusal = Workflows::new(&node.remote, "old").unwrap().start_task("w", "r", &()).await;
+    assert!(matches!(refusal, Err(TableError::Invalid(why)) if why.contains("tasks upgrade old")));
+    let start =
+        json!({"queue": "q", "workflow": "w", "id": "r", "payload": "1", "require_new": true});
+    let schedule =
+        json!({"cron": "* * * * *", "workflow": "w", "payload": "1", "skip_overlapping": true});
+    for (method, path, body, words) in [
+        (
+            "POST",
+            "workflows/q",
+            json!({"workflow": "w", "id": "r", "payload": "visa"}),
+            "must be JSON",
+        ),
+        ("POST", "txn", json!({"enqueue": [start]}), "cannot be used"),
+        ("PUT", "schedules/q/s", schedule, "cannot be used"),
+    ] {
+        let response = node.web().send(method, &format!("/synod/v1/{path}"), &body.to_string());
+        response.is(400).assert_contains(words);
+    }
 }
 
 #[tokio::test]

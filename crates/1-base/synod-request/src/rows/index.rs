@@ -94,6 +94,11 @@ impl IndexDefinition {
         let start = start.concat();
         let (from, to) = (from.map(encode_bound).transpose()?, to.map(encode_bound).transpose()?);
         let (from, to) = match (from, to) {
+            (Some(from), Some(to)) if (from[0] ^ to[0]) & value::TYPE_BITS != 0 => {
+                return Err("the bounds of a scan of an index must have the same type; put a \
+                            string of digits in quotes"
+                    .into());
+            }
             (Some(from), Some(to)) => (from, to),
             (Some(from), None) => {
                 let end = vec![from[0] | !value::TYPE_BITS];

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use synod_request::auth::{Access, AuthQuestion, Permission};
 use synod_request::kv::KeyRange;
@@ -58,6 +59,8 @@ pub enum Call {
     Act {
         id: String,
         turn: u64,
+        /// The number of steps whose outcome the worker has. With fewer stored, the turn is over.
+        known_steps: u32,
         action: Action,
     },
 }
@@ -83,6 +86,8 @@ pub enum Action {
         payload: String,
     },
     End(Outcome),
+    /// The worker has stopped the function, because one of its calls is invalid. The run fails.
+    Abort(String),
     /// The function has not reached this stored step, although it [must](Resumed::must_reach_steps).
     Skip(String),
 }
@@ -182,7 +187,7 @@ impl Action {
             Action::Step { name, .. } | Action::Wait { name, .. } | Action::Child { name, .. } => {
                 Some(name)
             }
-            Action::End(_) | Action::Skip(_) => None,
+            Action::End(_) | Action::Abort(_) | Action::Skip(_) => None,
         }
     }
 
@@ -197,13 +202,14 @@ impl Action {
             Action::Wait { event: Event::Signal(name), .. } => check_name("a signal's name", name),
             Action::Wait { event: Event::Child(id), .. } => check_id(id),
             Action::Skip(name) => check_name("a step's name", name),
-            Action::Child { workflow, payload, .. } => {
+            Action::Child { name, workflow, payload } => {
+                check_name("the name of a child's step with `:result`", &format!("{name}:result"))?;
                 check_workflow(workflow).and_then(|()| check_value(payload))
             }
             Action::End(Outcome::Pending | Outcome::TimedOut) => {
                 Err(invalid("a run must succeed, fail or be canceled"))
             }
-            Action::Step { .. } | Action::Wait { .. } | Action::End(_) => Ok(()),
+            Action::Step { .. } | Action::Wait { .. } | Action::End(_) | Action::Abort(_) => Ok(()),
         }
     }
 }
@@ -289,10 +295,13 @@ fn check_name(what: &str, name: &str) -> Result<(), TableError> {
 }
 
 fn check_value(value: &str) -> Result<(), TableError> {
-    if value.len() <= MAX_RESULT_BYTES {
-        return Ok(());
+    if value.len() > MAX_RESULT_BYTES {
+        let why = format!("a payload or result exceeds the limit of {MAX_RESULT_BYTES} bytes");
+        return Err(invalid(why));
     }
-    Err(invalid(format!("a payload or result exceeds the limit of {MAX_RESULT_BYTES} bytes")))
+    serde_json::from_str::<IgnoredAny>(value).map(drop).map_err(|error| {
+        invalid(format!("a payload or result must be JSON, with a string in quotes: {error}"))
+    })
 }
 
 pub(super) fn invalid(why: impl Into<String>) -> TableError {

@@ -11,9 +11,10 @@ use thiserror::Error;
 
 use super::call::{Call, Reply, check_schedule_id, invalid, start_payload};
 use super::link::{Link, unexpected};
-use super::records::{RunDetails, RunPage, RunState};
+use super::records::{RunDetails, RunPage, RunState, TaskPurpose};
 use super::rows::TASK_ATTEMPTS;
 use super::service::MAX_LISTED_RUNS;
+use crate::ScheduleOptions;
 use crate::queue::Queue;
 use crate::step::to_table_error;
 use crate::task::NewTask;
@@ -77,6 +78,9 @@ impl<K: Kv> Workflows<K> {
 
     /// Checks a start, and returns its task for [`Transaction::enqueue`] in this queue. It also makes the
     /// cluster watch the queue for stuck runs.
+    ///
+    /// The task changes nothing if the run exists. The transaction does not tell whether it does, and options
+    /// that you add to the task, such as `require_new`, concern only the task.
     pub async fn start_task(
         &self,
         workflow: &str,
@@ -87,19 +91,36 @@ impl<K: Kv> Workflows<K> {
         Ok(TxnTask::new(payload).id(id).attempts(TASK_ATTEMPTS))
     }
 
-    /// Like [`start_task`](Self::start_task), for [`Queue::set_schedule`] with the name `id`.
-    pub async fn schedule_task(
+    /// Starts a run with the ID `id@TIME` at these times. It is one of the queue's schedules.
+    pub async fn set_schedule(
         &self,
-        workflow: &str,
         id: &str,
+        cron: &str,
+        time_zone: &str,
+        workflow: &str,
         payload: &impl Serialize,
-    ) -> std::result::Result<NewTask, TableError> {
-        self.encoded_schedule_task(workflow, id, &encode(payload)?).await
+    ) -> Result<()> {
+        let task = self.schedule_task(workflow, id, &encode(payload)?).await?;
+        let options = ScheduleOptions::default().time_zone(time_zone);
+        let set = Box::pin(self.queue.set_schedule(id, cron, task, options)).await;
+        Ok(set.map(drop).map_err(to_table_error)?)
     }
 
-    /// Like `schedule_task`, with a payload that is already encoded.
+    /// Starts the run that a task of a backup stands for. Returns false for other tasks, and if it exists.
     #[doc(hidden)]
-    pub async fn encoded_schedule_task(
+    pub async fn restore_start(&self, task_id: &str, task_payload: &str) -> Result<bool> {
+        let purpose = TaskPurpose::of(task_id, task_payload);
+        let (Ok(()), TaskPurpose::Start { workflow, payload }) = (purpose.check(task_id), purpose)
+        else {
+            return Ok(false);
+        };
+        let (id, workflow, payload) = (task_id.into(), workflow.into(), payload.into());
+        Ok(self.call(Call::Start { id, workflow, payload }).await? != Reply::Duplicate)
+    }
+
+    /// Checks the start of a schedule with the name `id`, and returns its task.
+    #[doc(hidden)]
+    pub async fn schedule_task(
         &self,
         workflow: &str,
         id: &str,

@@ -20,6 +20,6 @@ pub use client::{WorkflowError, Workflows};
 pub use records::{Outcome, RunDetails, RunInfo, RunPage, RunState, Step, StepKind};
 pub use rows::TASK_ATTEMPTS;
 pub use run::{Child, Run, RunError};
-pub use service::{MAX_LISTED_RUNS, WorkflowService};
+pub use service::{MAX_LISTED_RUNS, TABLE_SUFFIX, WorkflowService};
 pub use upkeep::{Health, RETENTION, workflow_queues};
 pub use worker::Definitions;

@@ -137,15 +137,17 @@ pub(super) struct RunRecord {
     /// The number and the size of the entries of its history.
     pub entries: u32,
     pub history_bytes: u64,
-    /// The share of signals in both.
+    /// The steps with an outcome. A worker that knows more has seen a state that a restore has replaced.
+    pub ended_steps: u32,
+    /// The share of signals in the entries and their size.
     pub signals: u32,
     pub signal_bytes: u64,
     /// The function has got an error with its history at the limit, so it may compensate beyond that.
     pub uses_reserve: bool,
     /// It was retried without force, and has begun no step since.
     pub must_reach_steps: bool,
-    /// A join has given its failure to its parent.
-    pub is_joined: bool,
+    /// The step of its parent that has got its failure.
+    pub joined_in: Option<String>,
     pub stall: Option<Stall>,
     /// When the function last got an outcome or a turn, and so began its next step.
     pub active_ms: u64,
@@ -180,7 +182,7 @@ impl RunRecord {
     pub fn concern(&self) -> Concern {
         match (self.info.state, &self.info.parent) {
             (RunState::Failed, None) => Concern::Failed,
-            (RunState::Failed, Some(parent)) if !self.is_joined => {
+            (RunState::Failed, Some(parent)) if self.joined_in.is_none() => {
                 Concern::Unjoined(parent.clone())
             }
             _ => self.stall.map_or(Concern::None, |stall| Concern::StalledSince(stall.since_ms)),

@@ -26,13 +26,17 @@ pub struct Run {
     turn: u64,
     stored: BTreeMap<String, Outcome>,
     used_names: BTreeSet<String>,
-    unreached: Unreached,
+    progress: Arc<Mutex<Progress>>,
     /// Makes the worker drop the function, after the end of the turn or after an error.
     stop: mpsc::Sender<Option<TableError>>,
 }
 
-/// The stored steps that the function must still reach. The worker looks at them when the function succeeds.
-pub(super) type Unreached = Arc<Mutex<BTreeSet<String>>>;
+/// How far the function has come. The worker reports it when the function ends.
+pub(super) struct Progress {
+    /// The stored steps that the function must still reach.
+    pub unreached: BTreeSet<String>,
+    pub known_steps: u32,
+}
 
 /// A run that another has started.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -57,7 +61,7 @@ impl Run {
     pub(super) fn new(
         link: Arc<Link>,
         resumed: Resumed,
-        unreached: Unreached,
+        progress: Arc<Mutex<Progress>>,
         stop: mpsc::Sender<Option<TableError>>,
     ) -> Self {
         let stored = resumed.steps.into_iter().map(|step| (step.name, step.outcome)).collect();
@@ -67,7 +71,7 @@ impl Run {
             turn: resumed.turn,
             stored,
             used_names: BTreeSet::new(),
-            unreached,
+            progress,
             stop,
         }
     }
@@ -181,7 +185,7 @@ impl Run {
         }
         let stored = self.stored.remove(name);
         let skipped = {
-            let mut unreached = lock(&self.unreached);
+            let unreached = &mut lock(&self.progress).unreached;
             unreached.remove(name);
             unreached.first().filter(|_| stored.is_none()).cloned()
         };
@@ -225,12 +229,16 @@ impl Run {
     }
 
     async fn act(&self, action: Action, effects: &Transaction) -> Result<Reply, TableError> {
-        self.link.call(&Call::Act { id: self.id.clone(), turn: self.turn, action }, effects).await
+        let (id, known_steps) = (self.id.clone(), lock(&self.progress).known_steps);
+        self.link.call(&Call::Act { id, turn: self.turn, known_steps, action }, effects).await
     }
 
     async fn outcome_of(&self, reply: Result<Reply, TableError>) -> Option<Outcome> {
         match self.or_stop(reply).await {
-            Reply::Stored(outcome) => Some(outcome),
+            Reply::Stored(outcome) => {
+                lock(&self.progress).known_steps += 1;
+                Some(outcome)
+            }
             Reply::Suspended => self.stop(None).await,
             _ => self.stop(Some(unexpected())).await,
         }

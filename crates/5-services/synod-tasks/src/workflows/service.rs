@@ -65,7 +65,10 @@ impl WorkflowService {
                 self.adopt(id).await?;
                 self.change(&[run_key(id)], &|rows| rules::start(rows, id, workflow, payload)).await
             }
-            Call::Prepare => self.prepare().await.map(|()| Reply::Done),
+            Call::Prepare => {
+                self.prepare().await?;
+                self.require_partitions().await.map(|()| Reply::Done)
+            }
             Call::Signal { id, name, signal_id, payload } => {
                 let keys = [run_key(id), signal_key(id, signal_id)];
                 self.change_run(id, &keys, &|rows| {
@@ -101,11 +104,11 @@ impl WorkflowService {
                 }
                 Ok(reply)
             }
-            Call::Act { id, turn, action } => {
+            Call::Act { id, turn, known_steps, action } => {
                 let mut keys = vec![run_key(id)];
                 keys.extend(action.name().map(|name| step_key(id, name)));
-                Box::pin(self.commit(&keys, effects, &|rows| rules::act(rows, id, *turn, action)))
-                    .await
+                let rule = |rows: &mut Rows| rules::act(rows, id, *turn, *known_steps, action);
+                Box::pin(self.commit(&keys, effects, &rule)).await
             }
         }
     }
@@ -168,6 +171,17 @@ impl WorkflowService {
             Err(TableError::NoSuchTable(_)) => self.create().await,
             result => result.map(drop).map_err(TableError::into_retryable),
         }
+    }
+
+    /// A queue in the key-value store would take a run's first task, but no later one.
+    async fn require_partitions(&self) -> Result<()> {
+        if Box::pin(self.tasks.partition_count()).await.map_err(to_table_error)? > 0 {
+            return Ok(());
+        }
+        // No run has this task. The transaction gives a new queue its partition, or is refused.
+        let probe = Transaction::default().cancel(&self.queue, "@0");
+        let committed = Box::pin(self.router.commit_transaction(probe)).await;
+        committed.map(drop).map_err(TableError::into_retryable)
     }
 
     async fn create(&self) -> Result<()> {
@@ -359,7 +373,8 @@ fn refusal_of(effects: &Transaction, failed: FailedStep) -> Option<Result<Reply>
     }
 }
 
-pub(super) const TABLE_SUFFIX: &str = "_synod-runs";
+/// The table of runs has the name of its queue and this.
+pub const TABLE_SUFFIX: &str = "_synod-runs";
 const MAX_QUEUE_BYTES: usize = 50;
 const IMMEDIATE_ATTEMPTS: u32 = 4;
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(50));

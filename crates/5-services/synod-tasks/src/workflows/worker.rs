@@ -1,7 +1,7 @@
 //! Runs the functions of workflows, as the handler of an ordinary worker.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use futures_util::TryFutureExt;
 use futures_util::future::BoxFuture;
@@ -16,7 +16,7 @@ use super::call::{Action, Call, OUTAGE, Reply};
 use super::client::{Workflows, encode, parse};
 use super::link::{Link, unexpected};
 use super::records::Outcome;
-use super::run::{Run, RunError, Unreached};
+use super::run::{Progress, Run, RunError};
 use crate::queue::TaskError;
 use crate::task::{Task, TaskFailure};
 use crate::worker::WorkerOptions;
@@ -103,19 +103,23 @@ async fn take_turn(
     let unknown = || format!("the worker does not know the workflow {}", resumed.workflow);
     let function = definitions.0.get(&resumed.workflow).ok_or_else(unknown)?;
     let (id, turn, payload) = (resumed.id.clone(), resumed.turn, resumed.payload.clone());
-    let unreached = Unreached::default();
-    if resumed.must_reach_steps {
-        lock(&unreached).extend(resumed.steps.iter().map(|step| step.name.clone()));
-    }
+    let steps = resumed.steps.iter().filter(|_| resumed.must_reach_steps);
+    let unreached = steps.map(|step| step.name.clone()).collect();
+    let known_steps = resumed.steps.len() as u32;
+    let progress = Arc::new(Mutex::new(Progress { unreached, known_steps }));
+    let act = |action| {
+        let known_steps = lock(&progress).known_steps;
+        Call::Act { id: id.clone(), turn, known_steps, action }
+    };
     let end = |outcome| {
-        let action = match (outcome, lock(&unreached).pop_first()) {
+        let unreached = lock(&progress).unreached.pop_first();
+        act(match (outcome, unreached) {
             (Outcome::Succeeded { .. }, Some(skipped)) => Action::Skip(skipped),
             (outcome, _) => Action::End(outcome),
-        };
-        Call::Act { id: id.clone(), turn, action }
+        })
     };
     let (stop, mut stopped) = mpsc::channel(1);
-    let run = Run::new(link.clone(), resumed, unreached.clone(), stop);
+    let run = Run::new(link.clone(), resumed, progress.clone(), stop);
     let ended = tokio::select! {
         biased;
         outcome = function(run, &payload) => Ok(outcome),
@@ -129,7 +133,7 @@ async fn take_turn(
         None => {}
         // Another attempt would be refused too.
         Some(error @ TableError::Invalid(_)) => {
-            drop(link.call(&end(failed(&error)), &no_effects).await?)
+            drop(link.call(&act(Action::Abort(error.to_string())), &no_effects).await?)
         }
         Some(error) => return Err(error.into()),
     }

@@ -2,8 +2,12 @@
 //!
 //! As with keys, each appears complete and what exists is kept, so an interrupted restore can be repeated.
 
-use futures_util::future::join_all;
+use std::io::{Write, stdout};
+
+use futures_util::future::{join_all, try_join_all};
 use synod::client::Remote;
+use synod::workflows::Workflows;
+use synod_base::readable::counted;
 use synod_server::ExtractedQueue;
 use synod_tasks::{Queue, QueueItem, QueueRestore, Restored, TaskError};
 
@@ -26,6 +30,29 @@ pub fn restore_queue(copy: &PartCopy<'_>, names: Names<'_>) -> Outcome {
         written
     });
     report(copy, &format!("queue {}", names.source), &summary, outcome)
+}
+
+/// Follows the restore of a table of runs. A run that no worker had begun is in the backup only as a task.
+pub fn restore_starts(copy: &PartCopy<'_>, source: &str, target: &str) -> Outcome {
+    let mut items = copy.extract(|into| ExtractedQueue::load(&|| copy.reader(), source, into))?;
+    block_on(async {
+        let (runs, mut count) = (Workflows::new(&copy.cluster.connect()?, target)?, 0);
+        while let Some(page) = items.next_page()? {
+            for some in page.chunks(WRITES_AT_ONCE) {
+                let starts = some.iter().filter_map(|item| match item {
+                    QueueItem::Task { task, .. } => {
+                        Some(runs.restore_start(&task.id, &task.payload))
+                    }
+                    _ => None,
+                });
+                count += try_join_all(starts).await?.into_iter().filter(|is_new| *is_new).count();
+            }
+        }
+        if count > 0 {
+            writeln!(stdout(), "started {} that no worker had begun", counted(count, "run"))?;
+        }
+        Ok(())
+    })
 }
 
 async fn write_all(

@@ -13,13 +13,15 @@ use synod_server::restore_moment;
 use synod_tables::{QUEUE_PREFIX, REDIS_TABLE};
 
 use super::bar::Bar;
+use synod_tasks::workflows::TABLE_SUFFIX;
+
 use super::copy::PartCopy;
 use super::directory::restore_directory;
 use super::draft::Names;
 use super::key_selection::KeySelection;
 use super::keys::{KeyRestore, RedisRestore};
 use super::moment::{Moment, parse_time, restore_failure, time_text};
-use super::queue::restore_queue;
+use super::queue::{restore_queue, restore_starts};
 use super::table::restore_table;
 use super::topic::restore_topic;
 use super::{KeyFile, open, time_of, warn_if_stale};
@@ -224,7 +226,12 @@ impl Restore {
         let copy = || PartCopy::open(&self.backup, self.key_file.read()?, &self.cluster);
         match (&self.table, &self.topic, &self.directory, &self.queue) {
             (Some(table), ..) => {
-                restore_table(&self.backup, self.key_file.read()?, names(table), &self.cluster)
+                restore_table(&self.backup, self.key_file.read()?, names(table), &self.cluster)?;
+                let queue_of = |table| str::strip_suffix(table, TABLE_SUFFIX);
+                match (queue_of(table), queue_of(names(table).target)) {
+                    (Some(source), Some(target)) => restore_starts(&copy()?, source, target),
+                    _ => Ok(()),
+                }
             }
             (_, Some(topic), ..) => restore_topic(&copy()?, names(topic), self.keep_records),
             (.., Some(directory), _) => restore_directory(&copy()?, names(directory)),

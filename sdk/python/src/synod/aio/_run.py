@@ -51,6 +51,7 @@ class Run:
         self._transport, self._task, self._resumed = transport, task, resumed
         self._stored: dict[str, Fields] = {step["name"]: step for step in resumed["steps"]}
         self._used_names: set[str] = set()
+        self._known_steps = len(self._stored)
         self._is_busy = self._is_interrupted = False
         self._error: Error | None = None
         self._skipped: str | None = None
@@ -114,7 +115,7 @@ class Run:
                 self._error = error
         with _marking_outage():
             if isinstance(self._error, Invalid):  # Another attempt would be refused too.
-                await self._call("end", error=str(self._error))
+                await self._call("end", aborted=str(self._error))
             elif self._error:
                 raise self._error
 
@@ -210,6 +211,7 @@ class Run:
         if outcome["state"] == "suspended":
             self._interrupt(None)
         self._is_busy = False
+        self._known_steps += 1
         return outcome
 
     def _interrupt(self, error: Error | None) -> NoReturn:
@@ -219,7 +221,7 @@ class Run:
 
     async def _call(self, action: str, /, **fields: object) -> Fields:
         url = path("workflows", self._task.queue, self.id, action)
-        body = fields | {"turn": self._resumed["turn"]}
+        body = fields | {"turn": self._resumed["turn"], "known_steps": self._known_steps}
         return await self._transport.call(Effect.IDEMPOTENT, "POST", url, body)
 
 

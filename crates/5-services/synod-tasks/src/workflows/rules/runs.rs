@@ -26,9 +26,10 @@ pub fn start(rows: &mut Rows, id: &str, workflow: &str, payload: &str) -> Result
 pub fn resume(rows: &mut Rows, task: &str, payload: &str) -> Result<Reply> {
     let Some(mut run) = run_of_task(rows, task, payload)? else { return Ok(Reply::Suspended) };
     let id = run.info.id.clone();
-    let payload = match TaskPurpose::of(task, payload) {
-        TaskPurpose::Start { payload, .. } => payload.into(),
-        TaskPurpose::Continue { .. } => rows.get(&payload_key(&id))?.unwrap_or_default(),
+    // A transaction can replace the first task of a run that has begun, so the stored input wins.
+    let payload = match (rows.get(&payload_key(&id))?, TaskPurpose::of(task, payload)) {
+        (None, TaskPurpose::Start { payload, .. }) => payload.into(),
+        (stored, _) => stored.unwrap_or_default(),
     };
     if run.info.state == RunState::Waiting {
         run.set_state(RunState::Running, rows.now_ms);
@@ -56,7 +57,8 @@ pub fn signal(
     if matches!(run.info.state, RunState::Succeeded | RunState::Canceled) {
         return Ok(refusal(&run, "it takes no more signals"));
     }
-    if run.inbox.len() >= MAX_INBOX {
+    let is_awaited = run.awaited == Some(Event::Signal(name.into()));
+    if run.inbox.len() >= MAX_INBOX && !is_awaited {
         return Ok(refusal(&run, &format!("it has {MAX_INBOX} signals that it has not received")));
     }
     if run.is_full() {
@@ -74,7 +76,7 @@ pub fn signal(
     (run.signals, run.signal_bytes) = (run.signals + 1, run.signal_bytes + size);
     run.history_bytes += size;
     run.inbox.push((name.into(), signal_id.into()));
-    if run.awaited == Some(Event::Signal(name.into())) {
+    if is_awaited {
         run.wake(rows);
     }
     rows.save(&run).map(|()| Reply::Done)
@@ -84,8 +86,8 @@ pub fn cancel(rows: &mut Rows, id: &str, force: bool) -> Result<Reply> {
     let Some(mut run) = live_run(rows, id)? else { return Ok(Reply::NotFound) };
     match run.info.state {
         RunState::Canceled => return Ok(Reply::Done),
-        _ if run.was_canceled && !force => return Ok(Reply::Done),
         RunState::Succeeded => return Ok(refusal(&run, "it cannot be canceled")),
+        _ if run.was_canceled && !force => return Ok(Reply::Done),
         _ if force => {
             run.cancel_task(rows);
             run.end(rows, Outcome::Canceled)?;
@@ -109,11 +111,17 @@ pub fn retry(rows: &mut Rows, id: &str, force: bool) -> Result<Reply> {
         RunState::Failed if run.info.workflow == NO_WORKFLOW => {
             return Ok(refusal(&run, "it stands for an invalid task; cancel it by force"));
         }
+        RunState::Failed if !force && has_parent_gone_on(rows, &run)? => {
+            let why = "its parent has gone on after its failure, and may have undone earlier steps; \
+                       start a new run, or go on anyway with `synod workflows retry --force`";
+            return Ok(refusal(&run, why));
+        }
         RunState::Failed => {
             if let Some(name) = run.failed_step.take() {
                 rows.delete(step_key(id, &name));
+                run.ended_steps -= 1;
             }
-            (run.info.error, run.is_joined, run.must_reach_steps) = (None, false, !force);
+            (run.info.error, run.joined_in, run.must_reach_steps) = (None, None, !force);
             run.tell_parent(rows, &Outcome::Pending)?;
         }
         RunState::Waiting => {}
@@ -201,6 +209,15 @@ fn run_of_task(rows: &mut Rows, task: &str, payload: &str) -> Result<Option<RunR
         }
         (run, _) => run.filter(|run| run.task.as_deref() == Some(task)),
     })
+}
+
+/// Whether the parent has got this child's failure, and has done anything but fail with it.
+fn has_parent_gone_on(rows: &Rows, child: &RunRecord) -> Result<bool> {
+    let (Some(parent), Some(join)) = (&child.info.parent, &child.joined_in) else {
+        return Ok(false);
+    };
+    let parent = rows.run(parent)?.filter(|parent| parent.info.state == RunState::Failed);
+    Ok(parent.is_none_or(|parent| parent.failed_step.as_ref() != Some(join)))
 }
 
 fn live_run(rows: &Rows, id: &str) -> Result<Option<RunRecord>> {

@@ -10,8 +10,15 @@ use crate::workflows::records::{
 };
 use crate::workflows::rows::Rows;
 
-pub fn act(rows: &mut Rows, id: &str, turn: u64, action: &Action) -> Result<Reply> {
-    let Some(mut run) = rows.run(id)?.filter(|run| run.turn == turn && run.task.is_some()) else {
+pub fn act(
+    rows: &mut Rows,
+    id: &str,
+    turn: u64,
+    known_steps: u32,
+    action: &Action,
+) -> Result<Reply> {
+    let run = rows.run(id)?.filter(|run| run.turn == turn && run.task.is_some());
+    let Some(mut run) = run.filter(|run| run.ended_steps >= known_steps) else {
         return Ok(Reply::Suspended);
     };
     let (name, kind) = match action {
@@ -24,6 +31,12 @@ pub fn act(rows: &mut Rows, id: &str, turn: u64, action: &Action) -> Result<Repl
             run.end(rows, outcome.clone())?;
             return rows.save(&run).map(|()| Reply::Suspended);
         }
+        Action::Abort(error) => {
+            // The function may have begun to react to its last step, so a retry must not reopen that.
+            run.failed_step = None;
+            run.end(rows, Outcome::Failed { error: error.clone() })?;
+            return rows.save(&run).map(|()| Reply::Suspended);
+        }
         Action::Skip(name) => {
             let error = format!(
                 "the retry has skipped the finished step {name:?}, which may have undone earlier steps; \
@@ -33,7 +46,9 @@ pub fn act(rows: &mut Rows, id: &str, turn: u64, action: &Action) -> Result<Repl
             return rows.save(&run).map(|()| Reply::Suspended);
         }
     };
-    let (key, has_room) = (step_key(id, name), !run.is_full() || run.uses_reserve);
+    // The limit must not be the outcome of a join, where it would look like the child's failure.
+    let has_room = !run.is_full() || run.uses_reserve || kind == StepKind::Join;
+    let key = step_key(id, name);
     let (mut step, is_new) = match rows.get::<Step>(&key)? {
         Some(step) if step.outcome != Outcome::Pending => return Ok(Reply::Stored(step.outcome)),
         Some(step) if step.kind == kind => (step, false),
@@ -55,12 +70,14 @@ pub fn act(rows: &mut Rows, id: &str, turn: u64, action: &Action) -> Result<Repl
                 step.until_ms = timeout_ms.map(|timeout_ms| rows.now_ms.saturating_add(timeout_ms));
             }
             awaited = Some(event.clone());
-            wait(rows, &mut run, event, step.until_ms)?
+            wait(rows, &mut run, event, &step)?
         }
         Action::Child { workflow, payload, .. } => {
             start_child(rows, &run, name, workflow, payload)?
         }
-        Action::End(_) | Action::Skip(_) => unreachable!("it has returned above"),
+        Action::End(_) | Action::Abort(_) | Action::Skip(_) => {
+            unreachable!("it has returned above")
+        }
     };
     run.failed_step = matches!(step.outcome, Outcome::Failed { .. }).then(|| name.clone());
     let is_pending = step.outcome == Outcome::Pending;
@@ -68,6 +85,7 @@ pub fn act(rows: &mut Rows, id: &str, turn: u64, action: &Action) -> Result<Repl
         run.suspend(rows, &step, awaited);
     } else {
         (step.ended_ms, run.active_ms) = (Some(rows.now_ms), rows.now_ms);
+        run.ended_steps += 1;
     }
     let size = rows.put(key, &step);
     run.history_bytes += if is_pending { 0 } else { size };
@@ -90,16 +108,11 @@ fn fail_attempt(step: &mut Step, error: &str, retries: Retries, now_ms: u64) -> 
 }
 
 /// An event that has come wins over the timeout, however late the worker is.
-fn wait(
-    rows: &mut Rows,
-    run: &mut RunRecord,
-    event: &Event,
-    until_ms: Option<u64>,
-) -> Result<Outcome> {
+fn wait(rows: &mut Rows, run: &mut RunRecord, event: &Event, step: &Step) -> Result<Outcome> {
     if std::mem::take(&mut run.info.canceling) {
         return Ok(Outcome::Canceled);
     }
-    let is_due = until_ms.is_some_and(|until_ms| until_ms <= rows.now_ms);
+    let is_due = step.until_ms.is_some_and(|until_ms| until_ms <= rows.now_ms);
     let outcome = match event {
         Event::Time if is_due => Outcome::Succeeded { result: "null".into() },
         Event::Time => Outcome::Pending,
@@ -113,7 +126,7 @@ fn wait(
                 if let Some(child) =
                     rows.run(child)?.filter(|run| run.info.state == RunState::Failed)
                 {
-                    rows.save(&RunRecord { is_joined: true, ..child })?;
+                    rows.save(&RunRecord { joined_in: Some(step.name.clone()), ..child })?;
                 }
                 failure
             }

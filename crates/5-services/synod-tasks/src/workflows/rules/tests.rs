@@ -66,7 +66,7 @@ impl World {
     }
 
     fn act(&mut self, id: &str, turn: u64, action: &Action) -> Reply {
-        self.apply(|rows| act(rows, id, turn, action))
+        self.apply(|rows| act(rows, id, turn, 0, action))
     }
 
     /// Lets the run's task die after three attempts, and returns the run's state.
@@ -99,6 +99,17 @@ fn step(name: &str, result: std::result::Result<&str, &str>, attempts: u32) -> A
 
 fn receive(name: &str) -> Action {
     Action::Wait { name: name.into(), event: Event::Signal("go".into()), timeout_ms: Some(500) }
+}
+
+/// Starts a child of the run `r`, and returns its ID and the action that joins it.
+fn start_child(world: &mut World, turn: u64, name: &str) -> (String, Action) {
+    let child = Action::Child { name: name.into(), workflow: "w".into(), payload: "1".into() };
+    let Reply::Stored(Outcome::Succeeded { result }) = world.act("r", turn, &child) else {
+        panic!()
+    };
+    let id: String = serde_json::from_str(&result).unwrap();
+    let (name, event) = (format!("{name}:result"), Event::Child(id.clone()));
+    (id, Action::Wait { name, event, timeout_ms: None })
 }
 
 fn succeeded(result: &str) -> Reply {
@@ -178,12 +189,7 @@ fn a_retry_reopens_a_failed_step_unless_the_function_has_gone_on() {
 #[test]
 fn a_dead_task_fails_a_child_and_wakes_its_parent() {
     let (mut world, turn) = World::with_run();
-    let child = Action::Child { name: "c".into(), workflow: "w".into(), payload: "1".into() };
-    let Reply::Stored(Outcome::Succeeded { result }) = world.act("r", turn, &child) else {
-        panic!()
-    };
-    let id: String = serde_json::from_str(&result).unwrap();
-    let join = Action::Wait { name: "j".into(), event: Event::Child(id.clone()), timeout_ms: None };
+    let (id, join) = start_child(&mut world, turn, "c");
     assert_eq!(world.act("r", turn, &join), Reply::Suspended);
     assert_eq!(world.run("r").task, None);
     while world.kill_task(&id, WORKER_LOST) != RunState::Failed {}
@@ -262,7 +268,7 @@ fn the_history_and_the_inbox_are_bounded() {
     let large = "1".repeat(64 * 1024);
     let stored = (0..100).take_while(|number| {
         world
-            .try_apply(|rows| act(rows, "r", turn, &step(&number.to_string(), Ok(&large), 1)))
+            .try_apply(|rows| act(rows, "r", turn, 0, &step(&number.to_string(), Ok(&large), 1)))
             .is_ok()
     });
     assert_eq!(stored.count(), 48);
@@ -270,10 +276,88 @@ fn the_history_and_the_inbox_are_bounded() {
     assert!(matches!(refused, Reply::Stored(Outcome::Failed { error }) if error.contains("limit")));
     let reserve = (0..100).take_while(|number| {
         world
-            .try_apply(|rows| act(rows, "r", turn, &step(&format!("undo {number}"), Ok(&large), 1)))
+            .try_apply(|rows| {
+                act(rows, "r", turn, 0, &step(&format!("undo {number}"), Ok(&large), 1))
+            })
             .is_ok()
     });
     assert_eq!(reserve.count(), 4);
     world.act("r", turn, &Action::End(failure()));
     assert_eq!(world.run("r").info.state, RunState::Failed);
+}
+
+#[test]
+fn a_full_history_never_makes_a_child_look_failed() {
+    let (mut world, turn) = World::with_run();
+    let large = Outcome::Succeeded { result: "1".repeat(64 * 1024) };
+    let children = Vec::from_iter((0..60).map(|n| start_child(&mut world, turn, &n.to_string())));
+    let mut joined = 0;
+    for (id, join) in children {
+        let child_turn = world.resume(&id);
+        world.act(&id, child_turn, &Action::End(large.clone()));
+        if let Ok(reply) = world.try_apply(|rows| act(rows, "r", turn, 0, &join)) {
+            assert_eq!(reply, Reply::Stored(large.clone()));
+            joined += 1;
+        }
+    }
+    assert!((49..60).contains(&joined), "{joined}");
+}
+
+#[test]
+fn a_worker_cannot_go_on_from_steps_that_a_restore_has_removed() {
+    let (mut world, turn) = World::with_run();
+    let backup = world.table.clone();
+    world.act("r", turn, &step("debit", Ok("1"), 1));
+    let credit = |rows: &mut Rows| act(rows, "r", turn, 1, &step("credit", Ok("1"), 1));
+    assert_eq!(world.apply(credit), succeeded("1"));
+    world.table = backup.clone();
+    assert_eq!(world.apply(credit), Reply::Suspended);
+    assert_eq!(world.table, backup);
+}
+
+#[test]
+fn a_child_is_retried_only_by_force_once_its_parent_has_gone_on() {
+    for compensates in [false, true] {
+        let (mut world, turn) = World::with_run();
+        let (id, join) = start_child(&mut world, turn, "c");
+        let child_turn = world.resume(&id);
+        world.act(&id, child_turn, &Action::End(failure()));
+        world.act("r", turn, &join);
+        assert!(matches!(world.apply(|rows| retry(rows, &id, false)), Reply::Refused(_)));
+        if compensates {
+            world.act("r", turn, &step("refund", Ok("1"), 1));
+        }
+        world.act("r", turn, &Action::End(failure()));
+        assert_eq!(world.apply(|rows| retry(rows, &id, false)) == Reply::Done, !compensates);
+        assert_eq!(world.apply(|rows| retry(rows, &id, true)) == Reply::Done, compensates);
+    }
+}
+
+#[test]
+fn a_retry_keeps_the_failure_that_an_invalid_call_has_followed() {
+    let (mut world, turn) = World::with_run();
+    world.act("r", turn, &step("ship", Err("no"), 1));
+    world.act("r", turn, &Action::Abort("the refund has an unknown option".into()));
+    world.apply(|rows| retry(rows, "r", false));
+    let turn = world.resume("r");
+    assert_eq!(world.act("r", turn, &step("ship", Ok("1"), 1)), Reply::Stored(failure()));
+}
+
+#[test]
+fn a_run_keeps_its_input_if_its_first_task_is_replaced() {
+    let mut world = World::default();
+    for payload in ["w 1", "w 2"] {
+        let reply = world.apply(|rows| resume(rows, "r", payload));
+        assert!(matches!(reply, Reply::Resumed(run) if run.payload == "1"));
+    }
+}
+
+#[test]
+fn a_full_inbox_admits_the_signal_that_the_run_waits_for() {
+    let (mut world, turn) = World::with_run();
+    world.act("r", turn, &receive("a"));
+    for number in 0..100 {
+        world.apply(|rows| signal(rows, "r", "ping", &format!("p{number}"), "1"));
+    }
+    assert_eq!(world.signal("1"), Reply::Done);
 }

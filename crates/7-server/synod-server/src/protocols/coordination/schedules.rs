@@ -29,10 +29,16 @@ pub(super) async fn set(
     ApiRequest(call, new): ApiRequest<New>,
 ) -> Answer {
     let usual = match &new.workflow {
+        Some(_) if new.skip_overlapping == Some(true) || new.timeout_seconds.is_some() => {
+            return Err(ApiError::invalid(
+                "`skip_overlapping` and `timeout_seconds` cannot be used with `workflow`, because they \
+                 would end with the run's first wait",
+            ));
+        }
         Some(workflow) => {
             let runs = Workflows::with_router(&call.kv, call.name(), &api.tables)
                 .map_err(ApiError::invalid)?;
-            Box::pin(runs.encoded_schedule_task(workflow, call.id(), &new.payload.0)).await?
+            Box::pin(runs.schedule_task(workflow, call.id(), &new.payload.0)).await?
         }
         None => NewTask::new(new.payload.0),
     };

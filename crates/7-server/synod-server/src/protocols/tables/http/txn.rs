@@ -177,6 +177,12 @@ impl Body {
         let mut queues = BTreeSet::new();
         for task in &mut self.enqueue {
             let Some(workflow) = task.workflow.take() else { continue };
+            if task.require_new || task.timeout_seconds.is_some() {
+                return Err(ApiError::invalid(
+                    "`require_new` and `timeout_seconds` cannot be used with `workflow`, because they \
+                     concern only the run's first task; put a condition on a row of the transaction",
+                ));
+            }
             let id = task.id.as_deref().unwrap_or_default();
             task.payload.0 = workflows::start_payload(id, &workflow, &task.payload.0)?;
             task.attempts.get_or_insert(TASK_ATTEMPTS);

@@ -72,6 +72,8 @@ pub(super) struct Resume {
 #[serde(deny_unknown_fields)]
 pub(super) struct Step {
     turn: u64,
+    #[serde(default)]
+    known_steps: u32,
     name: String,
     result: Option<Payload>,
     error: Option<String>,
@@ -84,6 +86,8 @@ pub(super) struct Step {
 #[serde(deny_unknown_fields)]
 pub(super) struct Wait {
     turn: u64,
+    #[serde(default)]
+    known_steps: u32,
     name: String,
     signal: Option<String>,
     child: Option<String>,
@@ -94,6 +98,8 @@ pub(super) struct Wait {
 #[serde(deny_unknown_fields)]
 pub(super) struct Child {
     turn: u64,
+    #[serde(default)]
+    known_steps: u32,
     name: String,
     workflow: String,
     payload: Option<Payload>,
@@ -103,11 +109,14 @@ pub(super) struct Child {
 #[serde(deny_unknown_fields)]
 pub(super) struct End {
     turn: u64,
+    #[serde(default)]
+    known_steps: u32,
     result: Option<Payload>,
     error: Option<String>,
     #[serde(default)]
     canceled: bool,
     skipped: Option<String>,
+    aborted: Option<String>,
 }
 
 pub(super) async fn list(RunRequest(target, _): RunRequest) -> Answer {
@@ -163,7 +172,8 @@ pub(super) async fn step(RunRequest(target, body): RunRequest<Step>) -> Answer {
     transaction.prepare_starts(&target.caller).await?;
     let effects = transaction.into_transaction(target.caller.trace.as_ref())?;
     let action = Action::Step { name: body.name, result, retries };
-    target.call_with(Call::Act { id: target.id(), turn: body.turn, action }, effects).await
+    let (id, turn, known_steps) = (target.id(), body.turn, body.known_steps);
+    target.call_with(Call::Act { id, turn, known_steps, action }, effects).await
 }
 
 pub(super) async fn wait(RunRequest(target, body): RunRequest<Wait>) -> Answer {
@@ -174,27 +184,33 @@ pub(super) async fn wait(RunRequest(target, body): RunRequest<Wait>) -> Answer {
         _ => return Err(ApiError::invalid("give either `signal` or `child`")),
     };
     let timeout_ms = body.timeout_seconds.map(milliseconds);
-    target.act(body.turn, Action::Wait { name: body.name, event, timeout_ms }).await
+    target
+        .act(body.turn, body.known_steps, Action::Wait { name: body.name, event, timeout_ms })
+        .await
 }
 
 pub(super) async fn child(RunRequest(target, body): RunRequest<Child>) -> Answer {
-    let Child { turn, name, workflow, payload } = body;
-    target.act(turn, Action::Child { name, workflow, payload: text_of(payload) }).await
+    let Child { turn, known_steps, name, workflow, payload } = body;
+    target.act(turn, known_steps, Action::Child { name, workflow, payload: text_of(payload) }).await
 }
 
 pub(super) async fn end(RunRequest(target, body): RunRequest<End>) -> Answer {
-    let action = match (body.result, body.error, body.canceled, body.skipped) {
-        (result, None, false, None) => Action::End(Outcome::Succeeded { result: text_of(result) }),
-        (None, Some(error), false, None) => Action::End(Outcome::Failed { error }),
-        (None, None, true, None) => Action::End(Outcome::Canceled),
-        (None, None, false, Some(name)) => Action::Skip(name),
-        _ => {
-            return Err(ApiError::invalid(
-                "give only one of `result`, `error`, `canceled` and `skipped`",
-            ));
-        }
-    };
-    target.act(body.turn, action).await
+    let success = |result| Action::End(Outcome::Succeeded { result: text_of(result) });
+    let given = [
+        body.result.map(|result| success(Some(result))),
+        body.error.map(|error| Action::End(Outcome::Failed { error })),
+        body.canceled.then_some(Action::End(Outcome::Canceled)),
+        body.skipped.map(Action::Skip),
+        body.aborted.map(Action::Abort),
+    ];
+    let mut given = given.into_iter().flatten();
+    let action = given.next().unwrap_or_else(|| success(None));
+    if given.next().is_some() {
+        return Err(ApiError::invalid(
+            "give only one of `result`, `error`, `canceled`, `skipped` and `aborted`",
+        ));
+    }
+    target.act(body.turn, body.known_steps, action).await
 }
 
 impl<B: DeserializeOwned + Send> FromRequest<Arc<TableApi>> for RunRequest<B> {
@@ -216,8 +232,8 @@ impl Target {
         self.names.id.clone()
     }
 
-    async fn act(&self, turn: u64, action: Action) -> Answer {
-        self.call(Call::Act { id: self.id(), turn, action }).await
+    async fn act(&self, turn: u64, known_steps: u32, action: Action) -> Answer {
+        self.call(Call::Act { id: self.id(), turn, known_steps, action }).await
     }
 
     async fn call(&self, call: Call) -> Answer {
