@@ -113,7 +113,8 @@ pub fn json_response(answer: Result<impl Serialize, ObjectError>) -> Response {
 }
 
 const MAX_BODY_BYTES: usize = 256 * 1024;
-const NAME_FIELDS: [&str; 7] = ["name", "kind", "table", "topic", "queue", "prefix", "user"];
+const NAME_FIELDS: [&str; 9] =
+    ["name", "team", "durability", "kind", "table", "topic", "queue", "prefix", "user"];
 
 #[cfg(test)]
 mod tests {

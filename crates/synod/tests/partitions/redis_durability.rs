@@ -84,3 +84,17 @@ fn a_planned_change_of_leader_loses_nothing_and_fails_the_next_wait() {
     assert!(first.starts_with("UNKNOWN the leader has changed"), "{first}");
     talk(&mut client, "WAIT 1 0 -> 1");
 }
+
+#[test]
+fn a_long_script_does_not_keep_acknowledged_writes_out_of_the_log() {
+    let mut nodes = Nodes::start(1);
+    run(&nodes, "redis durability async");
+    let (mut client, mut other) = (nodes.client(0), nodes.client(0));
+    talk(&mut client, "EVAL return(redis.call('wait',0,0)) 0 -> 0");
+    let last = (0..200).map(|_| increment(&mut client)).last().unwrap();
+    other.send(&["EVAL", "while true do end", "0"]);
+    assert!(nodes.nodes[0].process().interrupt().success());
+    nodes.kill(0);
+    nodes.restart(0);
+    assert_eq!(increment(&mut nodes.client(0)), last + 1);
+}

@@ -26,9 +26,15 @@ pub(super) const COMMANDS: Family = &[
     ("ping", ping),
     ("time", time),
     ("info", info),
-    ("wait", |db, _| Ok(db.synced_replicas.into())),
-    ("waitaof", |db, _| Ok(Reply::array([1, db.synced_replicas]))),
+    ("wait", |db, _| Ok(confirmed_copies(db)[1].into())),
+    ("waitaof", |db, _| Ok(Reply::array(confirmed_copies(db)))),
 ];
+
+/// The local and the other copies that a script or a transaction can vouch for. With asynchronous commit,
+/// only the connection knows whether an earlier leader has lost its writes.
+fn confirmed_copies(db: &Db) -> [u64; 2] {
+    if db.settings.is_async { [0, 0] } else { [1, db.synced_replicas] }
+}
 
 pub(super) fn database(number: i64) -> Result<u32> {
     let refusal = "ERR value is out of range, value must between -2147483648 and 2147483647";

@@ -15,7 +15,7 @@ use super::dispatch::run_spec;
 use super::stored_scripts::{note_use, store, store_evictable};
 use super::streams::bad_subcommand;
 use crate::db::{Db, ScriptCache};
-use crate::error::{CommandError, Halt, Result, ensure, needs_turn};
+use crate::error::{CommandError, Halt, Result, ensure};
 use crate::system_trees::{EVAL_SCRIPTS, LIBRARIES, SCRIPTS};
 use crate::tree::Tree;
 
@@ -53,8 +53,6 @@ pub(super) fn with_lua(
 ) -> Result<Reply> {
     let mut lua = match db.lua.take().filter(|lua| lua.version == db.header.scripts) {
         Some(lua) => lua,
-        // Loading the libraries runs their code.
-        None if db.is_cache_only => return Err(needs_turn()),
         None => {
             let mut scripts = Scripts::seeded(db.rng.u64(..)).with_interrupt(db.interrupt.clone());
             for library in LIBRARIES.all(db)? {
@@ -123,8 +121,7 @@ fn run(db: &mut Db, args: &mut Args<'_>, lua: &mut ScriptCache, entry: Entry<'_>
     let outer = (db.caller.db, db.caller.protocol, db.caller.has_room);
     (db.caller.is_script, db.caller.has_room) = (true, db.caller.has_room || flags.allow_oom);
     let is_read_only = is_read_only || flags.no_writes;
-    let max_steps = if db.is_cache_only { DIRECT_STEPS } else { db.settings.script_ms * 1_000_000 };
-    let steps = max_steps.saturating_sub(db.script_steps);
+    let steps = (db.settings.script_ms * 1_000_000).saturating_sub(db.script_steps);
     lua.scripts.limits = Limits { steps, memory_bytes: db.settings.script_bytes };
     let mut host = ScriptHost { db, is_read_only, halt: None, last_error: None };
     let done = lua.scripts.run(entry, keys, args.rest, &mut host);
@@ -225,8 +222,6 @@ pub(super) fn flush(db: &mut Db, args: &mut Args<'_>, tree: Tree) -> Result<Repl
     db.delete_tree(tree).map(|()| Reply::OK)
 }
 
-/// A script on a connection's thread gets about a quarter of a millisecond.
-const DIRECT_STEPS: usize = 250_000;
 const STEPS_PER_BYTE: usize = 4;
 const MAX_SCRIPT_COST: usize = 16 * 1024 * 1024;
 

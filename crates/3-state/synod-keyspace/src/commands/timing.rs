@@ -2,9 +2,9 @@
 
 use std::sync::LazyLock;
 
-use synod_resp::commands::{self, ALL_PARTITIONS, BLOCKS, SCRIPT, Spec};
+use synod_resp::commands::{self, ALL_PARTITIONS, BLOCKS, Spec};
 
-/// Whether the command takes time only in proportion to its arguments and to what the store or Lua charges.
+/// Whether the command takes time only in proportion to its arguments and to what the store charges.
 pub(super) fn is_short(spec: &Spec) -> bool {
     /// These are not in the category `@fast`.
     #[rustfmt::skip]
@@ -15,8 +15,7 @@ pub(super) fn is_short(spec: &Spec) -> bool {
     ];
     /// By the id of a [`Spec`].
     static IS_SHORT: LazyLock<Vec<bool>> = LazyLock::new(|| {
-        let is_listed =
-            |spec: &Spec| spec.is_in(b"fast") || spec.is(SCRIPT) || NAMES.contains(&spec.name);
+        let is_listed = |spec: &Spec| spec.is_in(b"fast") || NAMES.contains(&spec.name);
         commands::all().iter().map(|spec| is_listed(spec) && !spec.is(ALL_PARTITIONS)).collect()
     });
     IS_SHORT[spec.id]
@@ -30,5 +29,4 @@ pub(super) fn needs_commit(spec: &Spec) -> bool {
     spec.is(BLOCKS)
         || (spec.is(ALL_PARTITIONS) && !spec.only_reads())
         || spec.name.starts_with("synod.")
-        || matches!(spec.name, "wait" | "waitaof")
 }

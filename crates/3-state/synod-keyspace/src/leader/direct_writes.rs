@@ -25,19 +25,11 @@ impl Leader {
         if !is_small(batch) || !self.takes_direct_writes() {
             return None;
         }
-        let has_script = batch.has_script();
-        if has_script && let Some(rest) = self.scripts_to_skip.checked_sub(1) {
-            self.scripts_to_skip = rest;
-            return None;
-        }
         self.db.header.time = advance_time(self.db.now(), wall_clock_ms);
         self.db.is_full = false;
         let lookups = (self.db.counters.hits, self.db.counters.misses);
         let Some(mut executed) = self.run_within_limits(id, batch) else {
             (self.db.counters.hits, self.db.counters.misses) = lookups;
-            if has_script {
-                self.scripts_to_skip = SKIPPED_SCRIPTS;
-            }
             return None;
         };
         executed.uncommitted_term.take_if(|_| self.is_turn_awaited());
@@ -91,8 +83,10 @@ impl Leader {
     }
 }
 
+/// Lua has work that no step count bounds, and state that a rollback does not undo.
 fn is_small(batch: &Batch) -> bool {
     batch.mode == Mode::Each
+        && !batch.has_script()
         && batch.commands.len() <= MAX_COMMANDS
         && batch.commands.iter().flatten().map(|word| word.len() + 1).sum::<usize>() <= MAX_BYTES
 }
@@ -101,6 +95,3 @@ fn is_small(batch: &Batch) -> bool {
 const MAX_COMMANDS: usize = 32;
 const MAX_BYTES: usize = 32 * 1024;
 const MAX_CHANGE_BYTES: usize = 128 * 1024;
-
-/// The work of a script that has to run again is wasted, and the next ones are often as long.
-const SKIPPED_SCRIPTS: u32 = 16;

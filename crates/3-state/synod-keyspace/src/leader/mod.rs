@@ -59,8 +59,6 @@ pub struct Leader {
     early_answers: Answers,
     /// Whether all answers to the last combined call were early.
     is_combined_early: bool,
-    /// How many further batches with scripts are not tried on their connections' threads.
-    scripts_to_skip: u32,
     poll_clock: PollClock,
     waiters: Waiters,
     listings: Listings,
@@ -134,7 +132,6 @@ impl Leader {
             answers: Vec::new(),
             early_answers: Vec::new(),
             is_combined_early: false,
-            scripts_to_skip: 0,
             waiters: Waiters::default(),
             listings: Listings::default(),
             transfers: Transfers::default(),

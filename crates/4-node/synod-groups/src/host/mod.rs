@@ -483,6 +483,12 @@ impl PartitionHost {
         waits
     }
 
+    /// Whether a stop after [`prepare_stop`](Self::prepare_stop) would lose acknowledged writes.
+    #[must_use]
+    pub fn has_unlogged_replies(&self) -> bool {
+        self.replicas.values().any(|replica| replica.has_unlogged_replies())
+    }
+
     fn is_stalled(&self) -> bool {
         self.tasks.lack_space()
     }

@@ -155,6 +155,11 @@ impl Replica {
             && (self.applied.term, self.applied.index) >= self.last_change
     }
 
+    /// Whether it has acknowledged changes that its log lacks. Call it after `end_early_replies`.
+    pub fn has_unlogged_replies(&self) -> bool {
+        self.leader.as_ref().is_some_and(|leader| leader.tail.has_unlogged_replies)
+    }
+
     /// Precedes a planned end or pause of its leadership. Returns whether the log has every acknowledged
     /// write. If not, it soon will, and the caller must ask again.
     pub fn end_early_replies(&mut self) -> bool {

@@ -119,9 +119,14 @@ impl LeaderState {
 
     /// How many calls the next task takes before it closes its batch, so that one that may run long has a
     /// batch of its own. Calls in the same batch could be neither answered nor refused.
+    /// Acknowledged changes also enter the log before such a call runs.
     pub fn isolate_long_call(&self, rules: BusyRules) -> Option<usize> {
+        let position = || self.calls.iter().position(|(.., call)| (rules.may_run_long)(call));
+        if self.tail.has_unlogged_replies {
+            return position();
+        }
         self.interrupt.busy_after()?;
-        let before = self.calls.iter().position(|(.., call)| (rules.may_run_long)(call))?;
+        let before = position()?;
         Some(if before == 0 && !self.is_open { 1 } else { before })
     }
 

@@ -11,7 +11,7 @@ pub(super) struct Tail {
     /// When the first change that is not yet in the log was made.
     unlogged_since: Option<Instant>,
     /// An early reply depends on such a change.
-    has_unlogged_replies: bool,
+    pub has_unlogged_replies: bool,
     /// The last entry of each uncommitted batch, with the time of its first change.
     logged: VecDeque<(LogIndex, Instant)>,
     /// Replies wait for the commit during this many further ticks.

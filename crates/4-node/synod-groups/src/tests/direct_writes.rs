@@ -72,10 +72,10 @@ fn a_tick_commits_a_write_whose_connection_has_gone() {
 }
 
 #[test]
-fn long_commands_and_uncached_keys_need_a_call_and_leave_no_effect() {
-    let endless = "eval redis.call('incr','n');while(true)do;end 0".replace("do;", "do\t");
-    let mut fixture = redis_after(&["set n 0", "eval return(1) 0"]);
-    for command in ["incr other", "setrange n 0 1", "setbit n 800000000 1", "keys *", &endless] {
+fn scripts_long_commands_and_uncached_keys_need_a_call_and_leave_no_effect() {
+    let script = "eval return(1) 0";
+    let mut fixture = redis_after(&["set n 0", script]);
+    for command in ["incr other", "setrange n 0 1", "setbit n 800000000 1", "keys *", script] {
         assert_eq!(write(&mut fixture, command), None, "{command}");
     }
     assert_eq!(write_and_wait(&mut fixture, "incr n").0, ":1");

@@ -17,6 +17,12 @@ impl Node {
         self.groups.is_in_use && self.groups.prepare_stop()
     }
 
+    /// Whether a shutdown after [`Node::leave_groups`] would lose writes of asynchronous commit.
+    #[must_use]
+    pub fn has_unlogged_replies(&self) -> bool {
+        self.groups.has_unlogged_replies()
+    }
+
     /// The executor must call `files.sync` on it regularly, on any thread. Until then, what partitions have
     /// written to files stays in the WAL.
     #[must_use]

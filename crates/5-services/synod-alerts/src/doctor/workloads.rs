@@ -33,8 +33,8 @@ pub(super) fn findings(all: &Diagnostics) -> Vec<Finding> {
     let mut unseen: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     all.unseen.iter().for_each(|(what, why)| unseen.entry(why).or_default().push(what));
     found.extend(unseen.into_iter().map(|(why, what)| {
-        let advice = "Retry when the cluster has a leader, as a user with permission to read \
-            `synod/` (--user).";
+        let advice = "Retry when the cluster has a leader and no script is busy, as a user with \
+            permission to read `synod/` (--user).";
         problem(format!("Could not check {}: {why}.", what.join(", ")), advice)
     }));
     found

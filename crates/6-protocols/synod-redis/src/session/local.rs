@@ -56,8 +56,10 @@ impl Session<'_> {
             "reset" => self.reset().await?,
             "wait" | "waitaof" => {
                 args.iter().try_for_each(|word| int(word).map(drop))?;
-                let replicas = self.wait_for_commits().await?;
-                if spec.name == "wait" { replicas.into() } else { Reply::array([1, replicas]) }
+                let replicas =
+                    self.wait_for_replicas(args.last().map_or(Ok(0), |word| int(word))?).await?;
+                let copies = [usize::from(replicas.is_some()), replicas.unwrap_or(0)];
+                if spec.name == "wait" { copies[1].into() } else { Reply::array(copies) }
             }
             "save" | "bgsave" | "lastsave" => self.run_on_host(spec, words).await,
             "replconf" => self.replconf(args)?,

@@ -16,6 +16,12 @@ type Token = Vec<(SiteId, u64)>;
 
 impl Session<'_> {
     pub(super) async fn site_command(&mut self, name: &str, args: &[Bytes]) -> Reply {
+        // `SYNOD.SYNC` and `SYNOD.SEEN` vouch for the connection's writes.
+        if name != "synod.await"
+            && let Err(error) = self.wait_for_commits().await
+        {
+            return self.error_reply(error);
+        }
         let site = LocalSite(self.service.clone());
         let run = async {
             match (name, args) {

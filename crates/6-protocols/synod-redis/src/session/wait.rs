@@ -1,10 +1,12 @@
 //! `WAIT` and `WAITAOF`. Only with asynchronous commit is there anything to wait for.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use synod_base::{GroupId, Term};
 use synod_resp::partition::Answer;
 use synod_tables::Table;
+use tokio::time::timeout;
 
 use super::Session;
 use crate::partition_client::{CommandError, PartitionClient};
@@ -34,19 +36,30 @@ impl Session<'_> {
         }
     }
 
-    /// Waits until the connection's writes are committed. Returns how many followers then have them.
-    pub(super) async fn wait_for_commits(&mut self) -> Result<usize, CommandError> {
-        while let Some(Uncommitted { table, group, term }) = self.uncommitted.last() {
-            let committed = self.service.router.commit_term(&table.name, *group, *term).await;
-            // After an error, a repeated `WAIT` asks again.
-            let is_committed =
-                committed.map_err(|error| CommandError::from(error).into_retryable())?;
-            self.uncommitted.pop();
-            if !is_committed {
-                return Err(MAY_BE_LOST.into());
-            }
+    /// Returns how many followers have the connection's writes, or `None` if they are not committed within
+    /// the limit. A limit of 0 sets none.
+    pub(super) async fn wait_for_replicas(
+        &mut self,
+        limit_ms: i64,
+    ) -> Result<Option<usize>, CommandError> {
+        let limit = u64::try_from(limit_ms).ok().filter(|ms| *ms > 0).map(Duration::from_millis);
+        match timeout(limit.unwrap_or(Duration::MAX), self.wait_for_commits()).await {
+            Ok(committed) => committed?,
+            Err(_) => return Ok(None),
         }
-        self.synced_replicas().await
+        self.synced_replicas().await.map(Some)
+    }
+
+    /// Waits until the connection's writes are committed. Without an answer, the next call asks again.
+    pub(super) async fn wait_for_commits(&mut self) -> Result<(), CommandError> {
+        let mut are_committed = true;
+        for Uncommitted { table, group, term } in &self.uncommitted {
+            let committed = self.service.router.commit_term(&table.name, *group, *term).await;
+            are_committed &=
+                committed.map_err(|error| CommandError::from(error).into_retryable())?;
+        }
+        self.uncommitted.clear();
+        if are_committed { Ok(()) } else { Err(MAY_BE_LOST.into()) }
     }
 }
 

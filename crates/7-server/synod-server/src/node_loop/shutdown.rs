@@ -37,8 +37,18 @@ impl NodeLoop {
 
     /// Transfers the leadership of partitions. Peers are notified meanwhile to send no more calls.
     async fn leave_groups(&mut self) -> Result<(), ServerError> {
-        let timeout_at = Instant::now() + 4 * TRANSFER_TIMEOUT;
-        while Instant::now() < timeout_at && self.node.leave_groups() {
+        let started_at = Instant::now();
+        let mut timeout_at = started_at + LEAVE_TIMEOUT;
+        while self.node.leave_groups() {
+            if self.node.has_unlogged_replies() {
+                if started_at.elapsed() > MAX_COMMAND_WAIT {
+                    tracing::error!("stopping without the last asynchronous writes to Redis keys");
+                    break;
+                }
+                timeout_at = Instant::now() + LEAVE_TIMEOUT;
+            } else if timeout_at <= Instant::now() {
+                break;
+            }
             let next_poll = Instant::now() + POLL_INTERVAL;
             while Instant::now() < next_poll {
                 self.drain_inputs()?;
@@ -69,6 +79,11 @@ impl NodeLoop {
         voters.find(|id| self.transport.is_connected(*id))
     }
 }
+
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A long command keeps its partition's acknowledged writes out of the log.
+const MAX_COMMAND_WAIT: Duration = Duration::from_secs(20);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 

@@ -94,7 +94,7 @@ impl KeyRestore<'_> {
             }
             meter.show(target.summary.total());
         }
-        target.flush()
+        target.finish()
     }
 
     pub fn etcd(&self) -> Outcome {

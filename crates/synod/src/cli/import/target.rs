@@ -79,7 +79,7 @@ impl Target {
         }
     }
 
-    /// Writes it, now or at the latest with [`Target::flush`].
+    /// Writes it, now or at the latest with [`Target::finish`].
     pub fn take(&mut self, record: Record) -> Outcome {
         match record {
             Record::Aux(..) => {}
@@ -117,8 +117,23 @@ impl Target {
         Ok(())
     }
 
-    /// Waits for all that is under way.
-    pub fn flush(&mut self) -> Outcome {
+    /// Waits until all is written, and committed also with asynchronous commit.
+    pub fn finish(&mut self) -> Outcome {
+        self.flush()?;
+        match self.connection.call(&["WAIT", "0", "0"])? {
+            Reply::Error(why) if why.starts_with(b"NOPERM") => {
+                eprintln!("synod: warning: this user may not call WAIT to confirm the last writes");
+                Ok(())
+            }
+            Reply::Error(why) => Err(Failure::Failed(format!(
+                "the last writes are not confirmed, so run the command again: {}",
+                String::from_utf8_lossy(&why)
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    fn flush(&mut self) -> Outcome {
         let mut merging = Vec::new();
         for (key, payload) in mem::take(&mut self.awaited) {
             match self.connection.reply()? {
