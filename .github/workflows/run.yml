@@ -32,10 +32,11 @@ jobs:
         run: |
           apt-get update -qq
           DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends \
-            build-essential ca-certificates git procps python3-pip python3-venv
+            build-essential ca-certificates git procps python3-venv
           git config --system --add safe.directory '*'
-          micromamba create -y -q -p /opt/rust -c conda-forge rust=1.100
-          echo /opt/rust/bin >>"$GITHUB_PATH"
+          micromamba create -y -q -p /opt/languages -c conda-forge \
+            rust=1.100 python=3.15 go=1.27 openjdk=25 maven=3.10 nodejs=26
+          echo /opt/languages/bin >>"$GITHUB_PATH"
       - uses: actions/checkout@v6
         with:
           # The tests build released versions.
