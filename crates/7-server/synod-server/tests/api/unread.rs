@@ -70,8 +70,10 @@ async fn put_all(kv: &Embedded, with: u8) -> synod_base::Revision {
 async fn connect(server: &Server) -> SendRequest<Bytes> {
     let address = server.info().client_addresses[0];
     let stream = tokio::net::TcpStream::connect(address).await.unwrap();
-    let (client, connection) = h2::client::handshake(stream).await.unwrap();
-    tokio::spawn(async move { drop(connection.await) });
+    // By default, h2 ends a connection on which about a hundred small frames are unread.
+    let handshake = h2::client::Builder::new().data_frame_budget(1 << 24).handshake(stream);
+    let (client, connection) = handshake.await.unwrap();
+    tokio::spawn(async move { eprintln!("the connection has ended: {:?}", connection.await) });
     client
 }
 

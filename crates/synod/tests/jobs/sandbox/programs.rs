@@ -35,6 +35,8 @@ fn mrjob_counts_words() {
         let mut job = Command::new("sh");
         job.args(["-c", "umask 0; exec \"$@\"", "sh", &python]);
         job.arg(fixture("mrjob_scripts/word_frequency.py")).args(["-r", "hadoop", "words"]);
+        // The tasks need a Python that mrjob supports without further packages.
+        job.args(["--python-bin", "/usr/bin/python3"]);
         job.arg("--hadoop-bin").arg(node.shared("hadoop"));
         job.args(["--hadoop-streaming-jar", "streaming.jar"]);
         job.arg(format!("--hadoop-args=--endpoints {}", node.endpoint()));

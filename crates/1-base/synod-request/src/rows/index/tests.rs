@@ -71,7 +71,7 @@ fn a_single_bound_stays_within_its_type() {
     assert_eq!(selected(Some("5"), None), "5 6");
     assert_eq!(selected(None, Some("6")), "-1 5");
     assert_eq!(selected(None, Some(r#""6""#)), r#""5""#);
-    assert_eq!(selected(Some("null"), Some("5")), "null true -1");
+    assert!(index(&["/a"]).select(&[], Some("2026"), Some(r#""2026-07""#)).is_err());
 }
 
 #[test]

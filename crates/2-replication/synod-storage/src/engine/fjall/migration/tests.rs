@@ -141,7 +141,7 @@ fn goes_on_after(folder: &Path, expected: usize, what: &str) {
 fn a_journal_is_written_byte_by_byte_as_it_is_read_here() {
     let lock = include_str!("../../../../../../../Cargo.lock");
     assert!(
-        lock.contains("name = \"fjall\"\nversion = \"3.1.13\"\n"),
+        lock.contains("name = \"fjall\"\nversion = \"3.1.14\"\n"),
         "fjall has moved: compare what its journal writes with `journal.rs`, then name it here"
     );
     let folder = tempfile::tempdir().unwrap();
