@@ -4,8 +4,6 @@
 use std::process::ExitCode;
 
 use clap::Parser;
-#[cfg(test)]
-use synod_features as _;
 
 mod bench;
 mod ceilings;
