@@ -5,10 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"runtime/debug"
-	"slices"
 	"time"
 )
 
@@ -48,7 +46,7 @@ type Run struct {
 	turn      uint64
 	stored    map[string]StepInfo // Those that the function has not reached yet.
 	known     int                 // The number of steps whose outcome the worker has.
-	mustReach bool
+	required  []string
 	usedNames map[string]bool
 	isBusy    bool
 	stopped   *interruption
@@ -76,8 +74,8 @@ func (w Workflows) Work(ctx context.Context, options WorkOptions, functions map[
 		var resumed struct {
 			Run *struct {
 				RunInfo
-				Turn           uint64
-				MustReachSteps bool `json:"must_reach_steps"`
+				Turn          uint64
+				RequiredSteps []string `json:"required_steps"`
 			}
 		}
 		err = w.post(ctx, idempotent, task.ID, "resume", fields{"payload": task.Payload}, &resumed)
@@ -89,7 +87,7 @@ func (w Workflows) Work(ctx context.Context, options WorkOptions, functions map[
 			return fmt.Errorf("the worker does not know the workflow %s", resumed.Run.Workflow)
 		}
 		run := &Run{ID: resumed.Run.ID, Payload: resumed.Run.Payload, ctx: ctx, workflows: w,
-			turn: resumed.Run.Turn, known: len(resumed.Run.Steps), mustReach: resumed.Run.MustReachSteps,
+			turn: resumed.Run.Turn, known: len(resumed.Run.Steps), required: resumed.Run.RequiredSteps,
 			stored: map[string]StepInfo{}, usedNames: map[string]bool{}}
 		for _, step := range resumed.Run.Steps {
 			run.stored[step.Name] = step
@@ -185,13 +183,14 @@ func (r *Run) attempt(function func(*Scope) (any, error), scope *Scope) (result 
 	return function(scope)
 }
 
-// failIfSkipped ends a retried run whose function has not reached all stored steps.
+// failIfSkipped ends a run whose function has not reached all required steps.
 func (r *Run) failIfSkipped() {
-	if !r.mustReach || len(r.stored) == 0 {
-		return
+	for _, name := range r.required {
+		if _, isUnreached := r.stored[name]; isUnreached {
+			_, err := r.post("end", fields{"skipped": name})
+			r.interrupt(err)
+		}
 	}
-	_, err := r.post("end", fields{"skipped": slices.Min(slices.Collect(maps.Keys(r.stored)))})
-	r.interrupt(err)
 }
 
 func (r *Run) takeTurn(function Workflow) (err error) {

@@ -1,6 +1,7 @@
 package synod
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -90,7 +91,8 @@ func (w Workflows) Result(ctx context.Context, id string, into any) error {
 	for {
 		var run RunInfo
 		if err := w.post(ctx, noEffect, id, "result", fields{"wait": pollTime.Seconds()}, &run); err != nil {
-			return err
+			// The end of the caller's wait is no outage, which a step would retry without limit.
+			return cmp.Or(ctx.Err(), err)
 		}
 		if run.State != "running" && run.State != "waiting" {
 			return StepInfo{State: run.State, Result: run.Result, Error: run.Error}.decode("run "+id, into)
@@ -98,7 +100,7 @@ func (w Workflows) Result(ctx context.Context, id string, into any) error {
 	}
 }
 
-// Cancel ends the run's current or next wait with [ErrRunCanceled].
+// Cancel ends the run's current or next wait with [ErrRunCanceled]. It does nothing if the run has ended.
 func (w Workflows) Cancel(ctx context.Context, id string) error {
 	return w.post(ctx, idempotent, id, "cancel", nil, nil)
 }

@@ -166,11 +166,17 @@ impl Action {
                 }
             }
             Action::Cancel { run: RunName { queue, id }, force: true } => {
-                Workflows::new(kv, &queue)?.force_cancel(&id).await?;
+                if !Workflows::new(kv, &queue)?.force_cancel(&id).await? {
+                    return Err(Failure::Failed(format!("run {id} has already succeeded")));
+                }
                 confirm(&format!("run {id} canceled"));
             }
             Action::Cancel { run: RunName { queue, id }, force: false } => {
-                Workflows::new(kv, &queue)?.cancel(&id).await?;
+                if !Workflows::new(kv, &queue)?.cancel(&id).await? {
+                    let why =
+                        "has already ended; if it has failed, retry it, or cancel it by force";
+                    return Err(Failure::Failed(format!("run {id} {why}")));
+                }
                 confirm(&format!("cancellation of run {id} requested"));
             }
             Action::Retry { run: RunName { queue, id }, force } => {

@@ -69,6 +69,14 @@ impl Node {
         assert!(command.stdin(std::fs::File::open(password).unwrap()).status().unwrap().success());
     }
 
+    fn restore_runs(&self, backup: &str) {
+        let restore = format!("backups restore {backup} --table q_synod-runs");
+        assert!(self.refuse(&format!("{restore} --replace")).contains("queue q exists"));
+        self.run("tables delete q_synod-runs");
+        self.run("del synod/tasks/q/ --prefix");
+        self.run(&restore);
+    }
+
     fn web(&self) -> WebClient {
         WebClient::at(&self.cluster.clients()[0])
     }
@@ -324,33 +332,37 @@ async fn an_invalid_task_and_a_failed_child_that_nobody_joins_raise_the_alert() 
 }
 
 #[tokio::test]
-async fn a_restored_table_continues_its_runs_after_their_stored_steps() {
+async fn restored_runs_continue_after_their_stored_steps_and_later_ones_can_start_again() {
     let node = Node::start().await;
-    let _worker = node.work(definitions());
+    let start = async |id: &str, delay_ms| {
+        let task = node.runs.start_task("confirm", id, &1).await.unwrap();
+        let txn = Transaction::default().enqueue("q", task.delay(Duration::from_millis(delay_ms)));
+        node.remote.commit_transaction(txn).await.unwrap();
+    };
+    let worker = node.work(definitions());
     node.runs.start("confirm", "r", &3_600_000).await.unwrap();
     node.wait_until("r", RunState::Waiting).await;
+    start("delayed", 3_600_000).await;
     let backup = node.cluster.folder().join("backup").display().to_string();
     node.run(&format!("backups create {backup}"));
     node.run("workflows signal q r yes 1");
-    assert_eq!(node.result("r").await, Ok(json!(1)));
-    node.run(&format!("backups restore {backup} --table q_synod-runs --replace"));
-    node.run("workflows signal q r yes 2");
-    assert_eq!((node.result("r").await, node.count("reserve").await), (Ok(json!(2)), 1));
-}
+    start("later", 0).await;
+    assert_eq!(
+        (node.result("r").await, node.result("later").await),
+        (Ok(json!(1)), Ok(json!(null)))
+    );
+    drop(worker);
 
-#[tokio::test]
-async fn a_restored_table_has_the_runs_that_no_worker_had_begun() {
-    let node = Node::start().await;
-    let task = node.runs.start_task("confirm", "r", &1).await.unwrap();
-    node.remote.commit_transaction(Transaction::default().enqueue("q", task)).await.unwrap();
-    let backup = node.cluster.folder().join("backup").display().to_string();
-    node.run(&format!("backups create {backup}"));
+    node.restore_runs(&backup);
     let _worker = node.work(definitions());
-    node.result("r").await.unwrap();
-    let report = node.run(&format!("backups restore {backup} --table q_synod-runs --replace"));
-    assert!(report.contains("started 1 run that"), "{report}");
-    node.result("r").await.unwrap();
-    assert_eq!(node.count("reserve").await, 2);
+    node.run("workflows signal q r yes 2");
+    start("later", 0).await;
+    assert_eq!(
+        (node.result("r").await, node.result("later").await),
+        (Ok(json!(2)), Ok(json!(null)))
+    );
+    assert_eq!(node.runs.describe("delayed").await.unwrap().steps, []);
+    assert_eq!(node.count("reserve").await, 3);
 }
 
 #[tokio::test]

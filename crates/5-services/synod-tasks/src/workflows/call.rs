@@ -88,7 +88,7 @@ pub enum Action {
     End(Outcome),
     /// The worker has stopped the function, because one of its calls is invalid. The run fails.
     Abort(String),
-    /// The function has not reached this stored step, although it [must](Resumed::must_reach_steps).
+    /// The function has not reached this stored step, although it [must](Resumed::required_steps).
     Skip(String),
 }
 
@@ -118,6 +118,8 @@ pub enum Reply {
     /// An earlier start or signal had this ID, so nothing has changed.
     Duplicate,
     NotFound,
+    /// The run has ended before its cancellation.
+    TooLate,
     /// The run's state forbids the call.
     Refused(String),
     Run(Box<RunDetails>),
@@ -140,8 +142,11 @@ pub struct Resumed {
     pub turn: u64,
     /// Those that have ended.
     pub steps: Vec<Step>,
-    /// The function must reach all `steps` before it begins another one or succeeds.
-    pub must_reach_steps: bool,
+    /// The function must reach these of `steps` before it begins a new one or succeeds.
+    pub required_steps: Vec<String>,
+    /// The node then requires all of `steps`.
+    #[serde(skip)]
+    pub(super) requires_all_steps: bool,
 }
 
 impl Call {

@@ -11,7 +11,7 @@ use thiserror::Error;
 
 use super::call::{Call, Reply, check_schedule_id, invalid, start_payload};
 use super::link::{Link, unexpected};
-use super::records::{RunDetails, RunPage, RunState, TaskPurpose};
+use super::records::{RunDetails, RunPage, RunState};
 use super::rows::TASK_ATTEMPTS;
 use super::service::MAX_LISTED_RUNS;
 use crate::ScheduleOptions;
@@ -106,18 +106,6 @@ impl<K: Kv> Workflows<K> {
         Ok(set.map(drop).map_err(to_table_error)?)
     }
 
-    /// Starts the run that a task of a backup stands for. Returns false for other tasks, and if it exists.
-    #[doc(hidden)]
-    pub async fn restore_start(&self, task_id: &str, task_payload: &str) -> Result<bool> {
-        let purpose = TaskPurpose::of(task_id, task_payload);
-        let (Ok(()), TaskPurpose::Start { workflow, payload }) = (purpose.check(task_id), purpose)
-        else {
-            return Ok(false);
-        };
-        let (id, workflow, payload) = (task_id.into(), workflow.into(), payload.into());
-        Ok(self.call(Call::Start { id, workflow, payload }).await? != Reply::Duplicate)
-    }
-
     /// Checks the start of a schedule with the name `id`, and returns its task.
     #[doc(hidden)]
     pub async fn schedule_task(
@@ -164,13 +152,15 @@ impl<K: Kv> Workflows<K> {
     }
 
     /// Ends the run's current or next wait with [`RunError::Canceled`](super::RunError::Canceled).
-    pub async fn cancel(&self, id: &str) -> Result<()> {
-        self.call(Call::Cancel { id: id.into(), force: false }).await.map(drop)
+    /// Returns false if the run has succeeded or failed before.
+    pub async fn cancel(&self, id: &str) -> Result<bool> {
+        Ok(self.call(Call::Cancel { id: id.into(), force: false }).await? != Reply::TooLate)
     }
 
-    /// Ends a run at once, also a failed one. Its function cannot compensate.
-    pub async fn force_cancel(&self, id: &str) -> Result<()> {
-        self.call(Call::Cancel { id: id.into(), force: true }).await.map(drop)
+    /// Ends a run at once, also a failed one. Its function cannot compensate. Returns false if the
+    /// run has succeeded.
+    pub async fn force_cancel(&self, id: &str) -> Result<bool> {
+        Ok(self.call(Call::Cancel { id: id.into(), force: true }).await? != Reply::TooLate)
     }
 
     /// Continues a failed run after its stored steps. It fails again if its function skips one of them.

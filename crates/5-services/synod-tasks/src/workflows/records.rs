@@ -146,8 +146,13 @@ pub(super) struct RunRecord {
     pub uses_reserve: bool,
     /// It was retried without force, and has begun no step since.
     pub must_reach_steps: bool,
-    /// The step of its parent that has got its failure.
-    pub joined_in: Option<String>,
+    /// A join has given its failure to its parent.
+    pub is_joined: bool,
+    /// The last wait that was canceled, or failed step that the function has gone on from. The function may
+    /// be compensating for it, so changed code must still reach it.
+    pub setback: Option<String>,
+    /// It has had such a step, or a timeout.
+    pub may_have_compensated: bool,
     pub stall: Option<Stall>,
     /// When the function last got an outcome or a turn, and so began its next step.
     pub active_ms: u64,
@@ -182,7 +187,7 @@ impl RunRecord {
     pub fn concern(&self) -> Concern {
         match (self.info.state, &self.info.parent) {
             (RunState::Failed, None) => Concern::Failed,
-            (RunState::Failed, Some(parent)) if self.joined_in.is_none() => {
+            (RunState::Failed, Some(parent)) if !self.is_joined => {
                 Concern::Unjoined(parent.clone())
             }
             _ => self.stall.map_or(Concern::None, |stall| Concern::StalledSince(stall.since_ms)),

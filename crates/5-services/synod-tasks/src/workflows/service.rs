@@ -101,6 +101,10 @@ impl WorkflowService {
                     run.steps.retain(|step| {
                         step.kind != StepKind::Signal && step.outcome != Outcome::Pending
                     });
+                    if run.requires_all_steps {
+                        run.required_steps =
+                            run.steps.iter().map(|step| step.name.clone()).collect();
+                    }
                 }
                 Ok(reply)
             }

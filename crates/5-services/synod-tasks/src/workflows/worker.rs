@@ -103,8 +103,7 @@ async fn take_turn(
     let unknown = || format!("the worker does not know the workflow {}", resumed.workflow);
     let function = definitions.0.get(&resumed.workflow).ok_or_else(unknown)?;
     let (id, turn, payload) = (resumed.id.clone(), resumed.turn, resumed.payload.clone());
-    let steps = resumed.steps.iter().filter(|_| resumed.must_reach_steps);
-    let unreached = steps.map(|step| step.name.clone()).collect();
+    let unreached = resumed.required_steps.iter().cloned().collect();
     let known_steps = resumed.steps.len() as u32;
     let progress = Arc::new(Mutex::new(Progress { unreached, known_steps }));
     let act = |action| {

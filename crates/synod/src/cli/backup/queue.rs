@@ -2,23 +2,53 @@
 //!
 //! As with keys, each appears complete and what exists is kept, so an interrupted restore can be repeated.
 
-use std::io::{Write, stdout};
-
-use futures_util::future::{join_all, try_join_all};
-use synod::client::Remote;
-use synod::workflows::Workflows;
-use synod_base::readable::counted;
+use futures_util::future::join_all;
+use synod::client::{Consistency, Kv, Remote};
+use synod::kv::{KeyRange, RangeRequest};
 use synod_server::ExtractedQueue;
-use synod_tasks::{Queue, QueueItem, QueueRestore, Restored, TaskError};
+use synod_tasks::workflows::TABLE_SUFFIX;
+use synod_tasks::{Queue, QueueItem, QueueRestore, Restored, TASKS_PREFIX, TaskError};
 
 use super::copy::PartCopy;
 use super::draft::Names;
 use super::keys::{progress_meter, report};
 use crate::cli::Outcome;
 use crate::cli::connect::block_on;
+use crate::cli::failure::Failure;
 use crate::cli::import::{Reason, Summary};
 
 pub fn restore_queue(copy: &PartCopy<'_>, names: Names<'_>) -> Outcome {
+    let (summary, outcome) = copy_queue(copy, names)?;
+    report(copy, &format!("queue {}", names.source), &summary, outcome)
+}
+
+/// Restores the table of a queue's runs, and then the queue, where the runs that no worker had begun are. The
+/// queue must not exist: it would have later starts, and reserve the IDs of runs that must start again.
+pub fn restore_runs(
+    copy: &PartCopy<'_>,
+    names: Names<'_>,
+    restore_table: impl FnOnce() -> Outcome,
+) -> Outcome {
+    let (queue, prefix) = (names.target, format!("{TASKS_PREFIX}{}/", names.target));
+    block_on(async {
+        let range = KeyRange::prefix(prefix.clone());
+        let request = RangeRequest { range, count_only: true, ..RangeRequest::default() };
+        let found = copy.cluster.connect()?.range(request, Consistency::Linearizable).await?.1;
+        if found.count == 0 {
+            return Ok(());
+        }
+        Err(Failure::Failed(format!(
+            "runs are restored together with their queue, and queue {queue} exists; nothing was \
+             changed. Stop its workers, and first run `synod tables delete {queue}{TABLE_SUFFIX}` and \
+             `synod del {prefix} --prefix`"
+        )))
+    })?;
+    restore_table()?;
+    let (summary, outcome) = copy_queue(copy, names)?;
+    summary.report(outcome, "restore", "restored")
+}
+
+fn copy_queue(copy: &PartCopy<'_>, names: Names<'_>) -> Result<(Summary, Outcome), Failure> {
     let items = copy.extract(|into| ExtractedQueue::load(&|| copy.reader(), names.source, into))?;
     let mut summary = Summary::new();
     summary.noun = "task";
@@ -29,30 +59,7 @@ pub fn restore_queue(copy: &PartCopy<'_>, names: Names<'_>) -> Outcome {
         restore.finish().await;
         written
     });
-    report(copy, &format!("queue {}", names.source), &summary, outcome)
-}
-
-/// Follows the restore of a table of runs. A run that no worker had begun is in the backup only as a task.
-pub fn restore_starts(copy: &PartCopy<'_>, source: &str, target: &str) -> Outcome {
-    let mut items = copy.extract(|into| ExtractedQueue::load(&|| copy.reader(), source, into))?;
-    block_on(async {
-        let (runs, mut count) = (Workflows::new(&copy.cluster.connect()?, target)?, 0);
-        while let Some(page) = items.next_page()? {
-            for some in page.chunks(WRITES_AT_ONCE) {
-                let starts = some.iter().filter_map(|item| match item {
-                    QueueItem::Task { task, .. } => {
-                        Some(runs.restore_start(&task.id, &task.payload))
-                    }
-                    _ => None,
-                });
-                count += try_join_all(starts).await?.into_iter().filter(|is_new| *is_new).count();
-            }
-        }
-        if count > 0 {
-            writeln!(stdout(), "started {} that no worker had begun", counted(count, "run"))?;
-        }
-        Ok(())
-    })
+    Ok((summary, outcome))
 }
 
 async fn write_all(

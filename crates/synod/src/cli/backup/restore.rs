@@ -21,7 +21,7 @@ use super::draft::Names;
 use super::key_selection::KeySelection;
 use super::keys::{KeyRestore, RedisRestore};
 use super::moment::{Moment, parse_time, restore_failure, time_text};
-use super::queue::{restore_queue, restore_starts};
+use super::queue::{restore_queue, restore_runs};
 use super::table::restore_table;
 use super::topic::restore_topic;
 use super::{KeyFile, open, time_of, warn_if_stale};
@@ -226,11 +226,14 @@ impl Restore {
         let copy = || PartCopy::open(&self.backup, self.key_file.read()?, &self.cluster);
         match (&self.table, &self.topic, &self.directory, &self.queue) {
             (Some(table), ..) => {
-                restore_table(&self.backup, self.key_file.read()?, names(table), &self.cluster)?;
-                let queue_of = |table| str::strip_suffix(table, TABLE_SUFFIX);
-                match (queue_of(table), queue_of(names(table).target)) {
-                    (Some(source), Some(target)) => restore_starts(&copy()?, source, target),
-                    _ => Ok(()),
+                let names = names(table);
+                let restore =
+                    || restore_table(&self.backup, self.key_file.read()?, names, &self.cluster);
+                match [names.source, names.target].map(|name| name.strip_suffix(TABLE_SUFFIX)) {
+                    [Some(source), Some(target)] => {
+                        restore_runs(&copy()?, Names { source, target, ..names }, restore)
+                    }
+                    _ => restore(),
                 }
             }
             (_, Some(topic), ..) => restore_topic(&copy()?, names(topic), self.keep_records),

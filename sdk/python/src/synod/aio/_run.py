@@ -108,6 +108,9 @@ class Run:
 
     async def _end(self, result: object) -> None:
         """Reports what the function has returned or `Raised`, unless it was interrupted before."""
+        if self._is_busy and not self._is_interrupted:
+            self._is_interrupted = True
+            self._error = Invalid("the function has ended during a step; await each step", "invalid")
         if self._skipped or not self._is_interrupted:
             try:
                 await self._call("end", **self._ending(result))
@@ -153,7 +156,7 @@ class Run:
 
     def _unreached(self) -> str | None:
         """A stored step that the function must still reach."""
-        return next(iter(self._stored), None) if self._resumed["must_reach_steps"] else None
+        return next((name for name in self._resumed["required_steps"] if name in self._stored), None)
 
     @contextmanager
     def _refusing_cancellation(self, name: str) -> Iterator[None]:

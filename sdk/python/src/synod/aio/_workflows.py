@@ -86,11 +86,13 @@ class Workflows:
                     raise RunCanceled(f"run {id} was canceled")
         raise TimeoutError(f"run {id} has not ended")
 
-    async def cancel(self, id: str, *, force: bool = False) -> None:
-        """Raises `RunCanceled` in the run's current or next wait. With `force`, it ends the run at once."""
-        await self._transport.call(
-            Effect.IDEMPOTENT, "POST", self._path + path(id, "cancel"), {"force": force}
-        )
+    async def cancel(self, id: str, *, force: bool = False) -> bool:
+        """Raises `RunCanceled` in the run's current or next wait. With `force`, it ends the run at once.
+
+        Returns false if the run had ended before.
+        """
+        url = self._path + path(id, "cancel")
+        return not (await self._transport.call(Effect.IDEMPOTENT, "POST", url, {"force": force}))["too_late"]
 
     async def retry(self, id: str, *, force: bool = False) -> None:
         """Continues a failed run after its stored steps. Without `force`, skipping one fails it again."""

@@ -37,8 +37,15 @@ pub fn resume(rows: &mut Rows, task: &str, payload: &str) -> Result<Reply> {
     if rows.run(&id)?.as_ref() != Some(&run) {
         rows.save(&run)?;
     }
-    let (workflow, turn, must_reach_steps) = (run.info.workflow, run.turn, run.must_reach_steps);
-    Ok(Reply::Resumed(Resumed { id, workflow, payload, turn, steps: Vec::new(), must_reach_steps }))
+    Ok(Reply::Resumed(Resumed {
+        id,
+        workflow: run.info.workflow,
+        payload,
+        turn: run.turn,
+        steps: Vec::new(),
+        required_steps: Vec::from_iter(run.failed_step.or(run.setback)),
+        requires_all_steps: run.must_reach_steps,
+    }))
 }
 
 /// A failed run keeps the signal for its retry.
@@ -86,13 +93,13 @@ pub fn cancel(rows: &mut Rows, id: &str, force: bool) -> Result<Reply> {
     let Some(mut run) = live_run(rows, id)? else { return Ok(Reply::NotFound) };
     match run.info.state {
         RunState::Canceled => return Ok(Reply::Done),
-        RunState::Succeeded => return Ok(refusal(&run, "it cannot be canceled")),
-        _ if run.was_canceled && !force => return Ok(Reply::Done),
+        RunState::Succeeded => return Ok(Reply::TooLate),
         _ if force => {
             run.cancel_task(rows);
             run.end(rows, Outcome::Canceled)?;
         }
-        RunState::Failed => return Ok(refusal(&run, "retry it, or cancel it by force")),
+        RunState::Failed => return Ok(Reply::TooLate),
+        _ if run.was_canceled => return Ok(Reply::Done),
         RunState::Running | RunState::Waiting => {
             (run.was_canceled, run.info.canceling) = (true, true);
             if run.awaited.is_some() {
@@ -111,8 +118,8 @@ pub fn retry(rows: &mut Rows, id: &str, force: bool) -> Result<Reply> {
         RunState::Failed if run.info.workflow == NO_WORKFLOW => {
             return Ok(refusal(&run, "it stands for an invalid task; cancel it by force"));
         }
-        RunState::Failed if !force && has_parent_gone_on(rows, &run)? => {
-            let why = "its parent has gone on after its failure, and may have undone earlier steps; \
+        RunState::Failed if !force && has_ancestor_gone_on(rows, &run)? => {
+            let why = "a run above it has gone on after a failure, and may have undone earlier steps; \
                        start a new run, or go on anyway with `synod workflows retry --force`";
             return Ok(refusal(&run, why));
         }
@@ -121,7 +128,8 @@ pub fn retry(rows: &mut Rows, id: &str, force: bool) -> Result<Reply> {
                 rows.delete(step_key(id, &name));
                 run.ended_steps -= 1;
             }
-            (run.info.error, run.joined_in, run.must_reach_steps) = (None, None, !force);
+            (run.info.error, run.is_joined, run.must_reach_steps) = (None, false, !force);
+            run.setback.take_if(|_| force);
             run.tell_parent(rows, &Outcome::Pending)?;
         }
         RunState::Waiting => {}
@@ -147,7 +155,7 @@ pub fn on_dead_task(rows: &mut Rows, task: &TaskRecord) -> Result<Reply> {
     if !is_outage && stall.attempts >= MAX_STALLED_ATTEMPTS && is_overdue {
         let error = format!("no worker could continue the run: {}", task.error);
         // The function has not seen the error of its last step, or has not let it end the run.
-        run.failed_step = None;
+        run.go_on();
         run.end(rows, Outcome::Failed { error })?;
     } else {
         (run.stall, run.info.error) = (Some(stall), Some(shortened(&task.error)));
@@ -211,13 +219,22 @@ fn run_of_task(rows: &mut Rows, task: &str, payload: &str) -> Result<Option<RunR
     })
 }
 
-/// Whether the parent has got this child's failure, and has done anything but fail with it.
-fn has_parent_gone_on(rows: &Rows, child: &RunRecord) -> Result<bool> {
-    let (Some(parent), Some(join)) = (&child.info.parent, &child.joined_in) else {
-        return Ok(false);
-    };
-    let parent = rows.run(parent)?.filter(|parent| parent.info.state == RunState::Failed);
-    Ok(parent.is_none_or(|parent| parent.failed_step.as_ref() != Some(join)))
+/// Whether a run above this one may have undone steps on which this one builds.
+fn has_ancestor_gone_on(rows: &Rows, run: &RunRecord) -> Result<bool> {
+    let mut next = run.info.parent.clone();
+    while let Some(id) = next {
+        let Some(ancestor) = rows.run(&id)? else { return Ok(true) };
+        // A run that has failed with its last step has not reacted to it.
+        let is_failed = ancestor.info.state == RunState::Failed;
+        if ancestor.may_have_compensated
+            || ancestor.info.state == RunState::Canceled
+            || is_failed != ancestor.failed_step.is_some()
+        {
+            return Ok(true);
+        }
+        next = ancestor.info.parent;
+    }
+    Ok(false)
 }
 
 fn live_run(rows: &Rows, id: &str) -> Result<Option<RunRecord>> {

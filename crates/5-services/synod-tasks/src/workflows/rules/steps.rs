@@ -32,14 +32,13 @@ pub fn act(
             return rows.save(&run).map(|()| Reply::Suspended);
         }
         Action::Abort(error) => {
-            // The function may have begun to react to its last step, so a retry must not reopen that.
-            run.failed_step = None;
+            run.go_on();
             run.end(rows, Outcome::Failed { error: error.clone() })?;
             return rows.save(&run).map(|()| Reply::Suspended);
         }
         Action::Skip(name) => {
             let error = format!(
-                "the retry has skipped the finished step {name:?}, which may have undone earlier steps; \
+                "the function has skipped the finished step {name:?}, so it may go on from undone steps; \
                  start a new run, or go on anyway with `synod workflows retry --force`"
             );
             run.end(rows, Outcome::Failed { error })?;
@@ -70,7 +69,7 @@ pub fn act(
                 step.until_ms = timeout_ms.map(|timeout_ms| rows.now_ms.saturating_add(timeout_ms));
             }
             awaited = Some(event.clone());
-            wait(rows, &mut run, event, &step)?
+            wait(rows, &mut run, event, step.until_ms)?
         }
         Action::Child { workflow, payload, .. } => {
             start_child(rows, &run, name, workflow, payload)?
@@ -79,7 +78,13 @@ pub fn act(
             unreachable!("it has returned above")
         }
     };
-    run.failed_step = matches!(step.outcome, Outcome::Failed { .. }).then(|| name.clone());
+    run.go_on();
+    match step.outcome {
+        Outcome::Failed { .. } => run.failed_step = Some(name.clone()),
+        Outcome::Canceled => (run.setback, run.may_have_compensated) = (Some(name.clone()), true),
+        Outcome::TimedOut => run.may_have_compensated = true,
+        Outcome::Pending | Outcome::Succeeded { .. } => {}
+    }
     let is_pending = step.outcome == Outcome::Pending;
     if is_pending {
         run.suspend(rows, &step, awaited);
@@ -108,11 +113,16 @@ fn fail_attempt(step: &mut Step, error: &str, retries: Retries, now_ms: u64) -> 
 }
 
 /// An event that has come wins over the timeout, however late the worker is.
-fn wait(rows: &mut Rows, run: &mut RunRecord, event: &Event, step: &Step) -> Result<Outcome> {
+fn wait(
+    rows: &mut Rows,
+    run: &mut RunRecord,
+    event: &Event,
+    until_ms: Option<u64>,
+) -> Result<Outcome> {
     if std::mem::take(&mut run.info.canceling) {
         return Ok(Outcome::Canceled);
     }
-    let is_due = step.until_ms.is_some_and(|until_ms| until_ms <= rows.now_ms);
+    let is_due = until_ms.is_some_and(|until_ms| until_ms <= rows.now_ms);
     let outcome = match event {
         Event::Time if is_due => Outcome::Succeeded { result: "null".into() },
         Event::Time => Outcome::Pending,
@@ -126,7 +136,7 @@ fn wait(rows: &mut Rows, run: &mut RunRecord, event: &Event, step: &Step) -> Res
                 if let Some(child) =
                     rows.run(child)?.filter(|run| run.info.state == RunState::Failed)
                 {
-                    rows.save(&RunRecord { joined_in: Some(step.name.clone()), ..child })?;
+                    rows.save(&RunRecord { is_joined: true, ..child })?;
                 }
                 failure
             }

@@ -361,3 +361,44 @@ fn a_full_inbox_admits_the_signal_that_the_run_waits_for() {
     }
     assert_eq!(world.signal("1"), Reply::Done);
 }
+
+#[test]
+fn a_descendant_of_a_run_that_has_compensated_is_retried_only_by_force() {
+    let (mut world, turn) = World::with_run();
+    let [(first, join), (second, _)] = ["a", "b"].map(|name| start_child(&mut world, turn, name));
+    let middle_turn = world.resume(&second);
+    let child = Action::Child { name: "c".into(), workflow: "w".into(), payload: "1".into() };
+    let Reply::Stored(Outcome::Succeeded { result }) = world.act(&second, middle_turn, &child)
+    else {
+        panic!()
+    };
+    let grandchild = result.trim_matches('"');
+    for id in [first.as_str(), grandchild] {
+        let turn = world.resume(id);
+        world.act(id, turn, &Action::End(failure()));
+    }
+    world.act("r", turn, &join);
+    world.act("r", turn, &step("refund", Ok("1"), 1));
+    assert!(matches!(world.apply(|rows| retry(rows, grandchild, false)), Reply::Refused(_)));
+}
+
+#[test]
+fn changed_code_must_reach_the_wait_that_was_canceled_until_a_forced_retry() {
+    let (mut world, turn) = World::with_run();
+    let required = |world: &mut World| {
+        let task = world.run("r").task.unwrap();
+        let Reply::Resumed(run) = world.apply(|rows| resume(rows, &task, TaskPurpose::CONTINUE))
+        else {
+            panic!()
+        };
+        run.required_steps
+    };
+    world.apply(|rows| cancel(rows, "r", false));
+    world.act("r", turn, &receive("a"));
+    world.act("r", turn, &step("release", Ok("1"), 1));
+    assert_eq!(required(&mut world), ["a"]);
+    world.act("r", turn, &Action::Skip("a".into()));
+    assert_eq!(world.apply(|rows| cancel(rows, "r", false)), Reply::TooLate);
+    world.apply(|rows| retry(rows, "r", true));
+    assert_eq!(required(&mut world), [""; 0]);
+}

@@ -24,7 +24,9 @@ impl RunRecord {
             signal_bytes: 0,
             uses_reserve: false,
             must_reach_steps: false,
-            joined_in: None,
+            is_joined: false,
+            setback: None,
+            may_have_compensated: false,
             stall: None,
             active_ms: rows.now_ms,
             failed_step: None,
@@ -80,6 +82,13 @@ impl RunRecord {
             rows.save(&parent)?;
         }
         Ok(())
+    }
+
+    /// The function has reacted to its last step, or may have. If that has failed, no retry reopens it.
+    pub(super) fn go_on(&mut self) {
+        if let Some(failed) = self.failed_step.take() {
+            (self.setback, self.may_have_compensated) = (Some(failed), true);
+        }
     }
 
     pub(super) fn end_stall(&mut self) {

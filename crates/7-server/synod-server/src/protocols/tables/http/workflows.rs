@@ -253,6 +253,8 @@ fn to_json(call: &Call, reply: Reply) -> Result<Value, ApiError> {
             return Err(ApiError::not_found("run not found: it was never started, or has expired"));
         }
         Reply::Refused(why) => return Err(ApiError::conflict("conflict", why)),
+        Reply::TooLate => json!({ "too_late": true }),
+        Reply::Done if matches!(call, Call::Cancel { .. }) => json!({ "too_late": false }),
         Reply::Done if !matches!(call, Call::Start { .. } | Call::Signal { .. }) => json!({}),
         Reply::Done => json!({ "duplicate": false }),
         Reply::Duplicate => json!({ "duplicate": true }),

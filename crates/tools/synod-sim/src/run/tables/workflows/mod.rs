@@ -102,9 +102,10 @@ impl Clients {
                     self.checker.open().count("cancellations");
                 }
                 1 => {
-                    self.runs.force_cancel(&id).await?;
-                    self.checker.open().count("forced_cancellations");
-                    self.checker.open().runs.forced.insert(id.clone());
+                    if self.runs.force_cancel(&id).await? {
+                        self.checker.open().count("forced_cancellations");
+                        self.checker.open().runs.forced.insert(id.clone());
+                    }
                 }
                 _ => self.signal(&id, rng.u8(1..3)).await?,
             }
