@@ -4,7 +4,7 @@
 //! `BUSY` means that a command was not executed, so a call that may repeat an earlier one keeps waiting.
 
 use bytes::Bytes;
-use synod_base::Wire;
+use synod_base::{Decoder, Wire};
 use synod_resp::partition::{Answer, BUSY, Batch, Call, Combined, Mode, Request, TxnStep};
 
 /// Whether an encoded [`Call`] may run a script.
@@ -12,9 +12,9 @@ use synod_resp::partition::{Answer, BUSY, Batch, Call, Combined, Mode, Request, 
 pub fn runs_script(call: &Bytes) -> bool {
     match request(call) {
         Some(Request::Run(batch) | Request::Txn(TxnStep::Run { batch, .. })) => batch.has_script(),
-        // The leader returns a script that is combined with other batches, to be sent alone.
-        Some(Request::Combined(Combined { count: 1, all })) => {
-            Batch::from_bytes(all).is_ok_and(|batch| batch.has_script())
+        Some(Request::Combined(Combined { count, all })) => {
+            let mut all = Decoder::new(all);
+            (0..count).map_while(|_| Batch::take(&mut all).ok()).any(|batch| batch.has_script())
         }
         Some(Request::Uploaded(_)) => true,
         _ => false,
@@ -48,6 +48,22 @@ fn request(call: &Bytes) -> Option<Request> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_script_is_found_among_combined_batches() {
+        for (last, expected) in [("eval", true), ("get", false)] {
+            let batch = |name: &'static str| Batch {
+                commands: vec![vec![name.into()]],
+                ..Batch::default()
+            };
+            let all = [batch("set").to_bytes(), batch(last).to_bytes()].concat().into();
+            let request = Request::Combined(Combined { count: 2, all });
+            assert_eq!(
+                runs_script(&Call { partition: 0, partitions: 1, request }.to_bytes()),
+                expected
+            );
+        }
+    }
 
     #[test]
     fn a_batch_that_may_have_run_before_is_not_refused() {

@@ -56,8 +56,9 @@ impl Session<'_> {
             "reset" => self.reset().await?,
             "wait" | "waitaof" => {
                 args.iter().try_for_each(|word| int(word).map(drop))?;
-                let replicas =
-                    self.wait_for_replicas(args.last().map_or(Ok(0), |word| int(word))?).await?;
+                let limit_ms = args.last().map_or(Ok(0), |word| int(word))?;
+                let limit_ms = u64::try_from(limit_ms).or(Err("ERR timeout is negative"))?;
+                let replicas = self.wait_for_replicas(limit_ms).await?;
                 let copies = [usize::from(replicas.is_some()), replicas.unwrap_or(0)];
                 if spec.name == "wait" { copies[1].into() } else { Reply::array(copies) }
             }

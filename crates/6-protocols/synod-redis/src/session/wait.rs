@@ -40,9 +40,9 @@ impl Session<'_> {
     /// the limit. A limit of 0 sets none.
     pub(super) async fn wait_for_replicas(
         &mut self,
-        limit_ms: i64,
+        limit_ms: u64,
     ) -> Result<Option<usize>, CommandError> {
-        let limit = u64::try_from(limit_ms).ok().filter(|ms| *ms > 0).map(Duration::from_millis);
+        let limit = (limit_ms > 0).then(|| Duration::from_millis(limit_ms));
         match timeout(limit.unwrap_or(Duration::MAX), self.wait_for_commits()).await {
             Ok(committed) => committed?,
             Err(_) => return Ok(None),

@@ -37,16 +37,16 @@ impl NodeLoop {
 
     /// Transfers the leadership of partitions. Peers are notified meanwhile to send no more calls.
     async fn leave_groups(&mut self) -> Result<(), ServerError> {
-        let started_at = Instant::now();
-        let mut timeout_at = started_at + LEAVE_TIMEOUT;
+        let mut timeout_at = Instant::now() + LEAVE_TIMEOUT;
         while self.node.leave_groups() {
-            if self.node.has_unlogged_replies() {
-                if started_at.elapsed() > MAX_COMMAND_WAIT {
-                    tracing::error!("stopping without the last asynchronous writes to Redis keys");
-                    break;
-                }
+            let would_lose_writes = self.node.has_unlogged_replies();
+            // A long command keeps them out of the log, and the process cannot end before it does.
+            if would_lose_writes && self.tasks.are_running() {
                 timeout_at = Instant::now() + LEAVE_TIMEOUT;
             } else if timeout_at <= Instant::now() {
+                if would_lose_writes {
+                    tracing::error!("stopping without the last asynchronous writes to Redis keys");
+                }
                 break;
             }
             let next_poll = Instant::now() + POLL_INTERVAL;
@@ -81,9 +81,6 @@ impl NodeLoop {
 }
 
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// A long command keeps its partition's acknowledged writes out of the log.
-const MAX_COMMAND_WAIT: Duration = Duration::from_secs(20);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
