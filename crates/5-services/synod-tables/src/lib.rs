@@ -66,6 +66,8 @@ pub use reconciler::{
 };
 pub use remote::{ASK_PATH, MAX_ASK_BYTES};
 pub use restore::RestoredCatalog;
+#[doc(hidden)]
+pub use router::Listener;
 pub use router::{
     Capture, CapturedPartition, ConfigEdit, NewTopic, QuarantinedReplica, Router, Section,
     StoredConfigs, TopicCatalog, TopicChanges, TopicClients, TopicConfig,

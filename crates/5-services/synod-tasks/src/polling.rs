@@ -7,6 +7,7 @@ use synod_base::{Backoff, Revision};
 use synod_client::{Kv, WatchSpec, Watcher};
 use synod_request::kv::KeyRange;
 use synod_request::tasks::{Answer, Query};
+use synod_tables::Listener;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::keys::KeyKind;
@@ -21,11 +22,13 @@ pub(crate) struct LongPoll<'a, K: Kv> {
     watcher: Option<Watcher>,
     /// Between the polls of the partitions.
     backoff: Backoff,
+    listener: Option<Listener>,
 }
 
 impl<'a, K: Kv> LongPoll<'a, K> {
     pub fn new(queue: &'a Queue<K>, deadline: Instant) -> Self {
-        LongPoll { queue, deadline, watcher: None, backoff: POLL_BACKOFF }
+        let listener = queue.partitions.listen();
+        LongPoll { queue, deadline, watcher: None, backoff: POLL_BACKOFF, listener }
     }
 
     /// Returns true when another claim may succeed, and false after the deadline.
@@ -44,7 +47,8 @@ impl<'a, K: Kv> LongPoll<'a, K> {
         };
         let wake_at = self.deadline.min(Instant::now() + idle_time(self.queue).await?);
         let count = self.queue.partition_count().await?;
-        let in_partitions = poll_partitions(self.queue, count, &mut self.backoff);
+        let in_partitions =
+            poll_partitions(self.queue, count, &mut self.backoff, self.listener.as_ref());
         tokio::select! {
             biased;
             event = watcher.next() => {
@@ -62,14 +66,23 @@ impl<'a, K: Kv> LongPoll<'a, K> {
 }
 
 /// Completes when a partition has a due task. The next claim reports a partition that does not respond.
-async fn poll_partitions<K: Kv>(queue: &Queue<K>, count: u32, backoff: &mut Backoff) {
+async fn poll_partitions<K: Kv>(
+    queue: &Queue<K>,
+    count: u32,
+    backoff: &mut Backoff,
+    listener: Option<&Listener>,
+) {
     if count == 0 {
         return std::future::pending().await;
     }
     let mut next_due_ms = u64::MAX;
     loop {
         let until_due = Duration::from_millis(next_due_ms.saturating_sub(queue.now()));
-        sleep(backoff.next_delay().min(until_due)).await;
+        let pause = backoff.next_delay().min(until_due);
+        match listener {
+            Some(listener) => listener.pause(pause).await,
+            None => sleep(pause).await,
+        }
         next_due_ms = u64::MAX;
         for answer in queue.partitions.read_all(count, Query::Status).await {
             match answer {

@@ -3,6 +3,7 @@
 //!
 //! The cache may be stale. A partition rejects keys that it does not serve, which triggers a refresh.
 
+mod announcements;
 mod assignments;
 mod capture;
 mod catalog_copy;
@@ -56,6 +57,8 @@ use crate::client::Tables;
 use crate::deletion::DEFAULT_KEEP_DELETED;
 use crate::error::TableError;
 use crate::table::{Table, is_internal};
+#[doc(hidden)]
+pub use announcements::Listener;
 pub use capture::{Capture, CapturedPartition, CatalogGroups, Section};
 pub use configs::{ConfigEdit, GROUP_CONFIG_PREFIX, StoredConfigs};
 pub use repair::QuarantinedReplica;
@@ -77,6 +80,7 @@ pub struct Router {
     direct_writes: Option<direct_writes::DirectWrites>,
     peer_reads: Option<peer_reads::PeerReads>,
     queues: Arc<queues::QueueCache>,
+    announcements: Arc<announcements::Announcements>,
     quotas: Arc<quotas::QuotaCache>,
     team_files: Arc<team_usage::TeamFiles>,
     transactions: Arc<transaction::TransactionCache>,
@@ -115,6 +119,7 @@ impl Router {
             direct_writes: None,
             peer_reads: None,
             queues: Arc::default(),
+            announcements: Arc::default(),
             quotas: Arc::default(),
             team_files: Arc::default(),
             transactions: Arc::default(),

@@ -336,6 +336,7 @@ impl Router {
     /// Idle workers poll ever more slowly, so the first task after a pause is announced. If that fails, they
     /// find it with their next poll.
     pub(super) fn wake_workers(&self, queue: &str) {
+        self.announce(queue);
         let (mut recent, now) = (lock(&self.queues.added_at), Instant::now());
         if let Some(at) = recent.get_mut(queue)
             && now - std::mem::replace(at, now) < PAUSE

@@ -53,6 +53,12 @@ pub(super) enum Transport {
 }
 
 impl Partitions {
+    /// For the tasks that this node adds. `None` outside a node.
+    pub fn listen(&self) -> Option<synod_tables::Listener> {
+        let Some(Transport::Node { router, .. }) = &self.transport else { return None };
+        Some(router.listen(&self.queue))
+    }
+
     pub fn new(queue: &str, backend: Option<Backend<'_>>, router: Option<&Router>) -> Arc<Self> {
         let transport = backend.map(|backend| match backend {
             Backend::Remote(remote) => Transport::Remote(remote.clone()),

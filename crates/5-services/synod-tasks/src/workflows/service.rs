@@ -112,7 +112,11 @@ impl WorkflowService {
                 let mut keys = vec![run_key(id)];
                 keys.extend(action.name().map(|name| step_key(id, name)));
                 let rule = |rows: &mut Rows| rules::act(rows, id, *turn, *known_steps, action);
-                Box::pin(self.commit(&keys, effects, &rule)).await
+                let reply = Box::pin(self.commit(&keys, effects, &rule)).await;
+                if action.name().is_none() {
+                    self.router.announce(&self.subject_of(id));
+                }
+                reply
             }
         }
     }
@@ -265,16 +269,21 @@ impl WorkflowService {
         Ok(Some(Box::new(RunDetails { info, payload, result, steps: Vec::new() })))
     }
 
-    /// It polls, and is late by at most a tenth of the time that it has waited.
+    fn subject_of(&self, id: &str) -> String {
+        format!("{}/{id}", self.table)
+    }
+
+    /// It polls. Unless this node ends the run, it is late by 5 ms or a tenth of the time that it has waited.
     async fn wait(&self, id: &str, most: Duration) -> Result<Reply> {
         let (started_at, most) = (Instant::now(), most.min(MAX_WAIT));
+        let listener = self.router.listen(&self.subject_of(id));
         loop {
             let Some(run) = self.find(id).await? else { return Ok(Reply::NotFound) };
             let waited = started_at.elapsed();
             if run.info.state.has_ended() || waited >= most {
                 return Ok(Reply::Run(run));
             }
-            sleep((waited / 10).clamp(MIN_POLL, MAX_POLL).min(most - waited)).await;
+            listener.pause((waited / 10).clamp(MIN_POLL, MAX_POLL).min(most - waited)).await;
         }
     }
 
@@ -383,6 +392,6 @@ const MAX_QUEUE_BYTES: usize = 50;
 const IMMEDIATE_ATTEMPTS: u32 = 4;
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(50));
 const CONFLICT_TIMEOUT: Duration = Duration::from_secs(5);
-const MIN_POLL: Duration = Duration::from_millis(1);
+const MIN_POLL: Duration = Duration::from_millis(5);
 const MAX_POLL: Duration = Duration::from_millis(250);
 const MAX_WAIT: Duration = Duration::from_hours(1);
