@@ -1,12 +1,10 @@
 //! The partition header, and the layout of cell keys.
 
-use bytes::Bytes;
-use synod_base::{DecodeError, Decoder, Encoder, Wire, wire};
 use synod_resp::limits::DATABASES;
 use synod_storage::engine::EngineError;
 
 use crate::error::corruption;
-use crate::patch::put_varint;
+use crate::patch::{put_varint, take_varint};
 
 /// The first byte of a cell's key.
 pub(crate) const HEADER: u8 = 0x10;
@@ -58,7 +56,7 @@ pub(crate) struct Database {
 impl Header {
     pub fn of_cell(cell: Option<&[u8]>) -> Result<Self, EngineError> {
         if let Some(cell) = cell {
-            return Header::from_bytes(Bytes::copy_from_slice(cell)).map_err(corruption);
+            return Header::decode(cell).ok_or_else(|| corruption("the header is malformed"));
         }
         let first = |number| Database { id: 16 + number as u64, ..Database::default() };
         let databases = Databases(std::array::from_fn(first));
@@ -74,6 +72,62 @@ impl Header {
             min_replicas: 0,
             databases,
         })
+    }
+
+    /// Every patch has it, so it uses the faster varints of patches.
+    pub fn to_cell(self) -> Vec<u8> {
+        let Header {
+            patches,
+            time,
+            next_id,
+            bytes,
+            scripts,
+            events,
+            stream_node_entries,
+            quota,
+            min_replicas,
+            ..
+        } = self;
+        let mut cell = Vec::with_capacity(USUAL_BYTES);
+        for number in [
+            patches,
+            time,
+            next_id,
+            bytes,
+            scripts,
+            events.into(),
+            stream_node_entries,
+            quota,
+            min_replicas,
+        ] {
+            put_varint(&mut cell, number);
+        }
+        for Database { id, keys, expiring } in self.databases.0 {
+            put_varint(&mut cell, id);
+            put_varint(&mut cell, keys);
+            put_varint(&mut cell, expiring);
+        }
+        cell
+    }
+
+    fn decode(mut cell: &[u8]) -> Option<Self> {
+        let mut next = || take_varint(&mut cell);
+        let mut header = Header {
+            patches: next()?,
+            time: next()?,
+            next_id: next()?,
+            bytes: next()?,
+            scripts: next()?,
+            events: next()?.try_into().ok()?,
+            stream_node_entries: next()?,
+            quota: next()?,
+            min_replicas: next()?,
+            databases: Databases(Default::default()),
+        };
+        for database in &mut header.databases.0 {
+            *database = Database { id: next()?, keys: next()?, expiring: next()? };
+        }
+        cell.is_empty().then_some(header)
     }
 
     /// Allocates `count` consecutive IDs and returns the first.
@@ -103,22 +157,4 @@ pub(crate) fn owner_of(key: &[u8]) -> Option<u64> {
     rest.first_chunk().copied().map(u64::from_be_bytes)
 }
 
-wire!(struct Header {
-    patches, time, next_id, bytes, scripts, events, stream_node_entries, quota,
-    min_replicas, databases,
-});
-wire!(struct Database { id, keys, expiring });
-
-impl Wire for Databases {
-    fn put(&self, out: &mut Encoder) {
-        self.0.iter().for_each(|database| database.put(out));
-    }
-
-    fn take(input: &mut Decoder) -> Result<Self, DecodeError> {
-        let mut all = Databases(Default::default());
-        for database in &mut all.0 {
-            *database = Database::take(input)?;
-        }
-        Ok(all)
-    }
-}
+const USUAL_BYTES: usize = 128;

@@ -34,6 +34,6 @@ pub fn adapt_restored(
         batch.put(Space::Data, vec![SITE], [&config.to_bytes()[..], &as_of].concat());
     }
     header.next_id = header.next_id.max(first_id);
-    batch.put(Space::Data, vec![HEADER], [&header.to_bytes()[..], &as_of].concat());
+    batch.put(Space::Data, vec![HEADER], [&header.to_cell()[..], &as_of].concat());
     Ok(())
 }

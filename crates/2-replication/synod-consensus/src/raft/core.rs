@@ -13,6 +13,7 @@
 //!
 //! The host must call `on_persisted` before (or in the same turn as) it sends the messages that waited.
 
+use std::cell::Cell;
 use std::collections::VecDeque;
 
 use bytes::Bytes;
@@ -47,6 +48,8 @@ pub(crate) struct RaftCore {
     peer_commits: PeerCommits,
     /// As last handed out to be written.
     hard_state: HardState,
+    /// The last term that is known to have a committed entry. It saves `status` a lookup in the log.
+    committed_term: Cell<u64>,
     /// How far the engine is: by applied entries or by a snapshot.
     applied: LogIndex,
     /// Up to where committed entries were handed out (or taken in for a snapshot).
@@ -70,6 +73,7 @@ impl RaftCore {
             writes: WritesInFlight::default(),
             committed: VecDeque::new(),
             hard_state,
+            committed_term: Cell::new(0),
             applied,
             handed_out: applied,
             membership,
@@ -462,6 +466,10 @@ impl Core for RaftCore {
 
     fn status(&self) -> CoreStatus {
         let raft = &self.node.raft;
+        let is_leader = self.is_leader();
+        if is_leader && self.committed_term.get() != raft.term && raft.commit_to_current_term() {
+            self.committed_term.set(raft.term);
+        }
         CoreStatus {
             role: convert::role_from_raft(raft.state),
             term: Term(raft.term),
@@ -469,7 +477,7 @@ impl Core for RaftCore {
             commit_index: LogIndex(raft.raft_log.committed),
             applied_index: self.applied,
             last_index: LogIndex(raft.raft_log.last_index()),
-            committed_in_term: self.is_leader() && raft.commit_to_current_term(),
+            committed_in_term: is_leader && self.committed_term.get() == raft.term,
         }
     }
 

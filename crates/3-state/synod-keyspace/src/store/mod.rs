@@ -10,7 +10,6 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use synod_base::Wire;
 use synod_storage::engine::{Engine, EngineError};
 
 use crate::cell::Cell;
@@ -225,7 +224,7 @@ impl Store {
 
     /// Forces a patch when only the header has changed.
     pub fn mark_header_changed(&mut self) {
-        Edit::Put(&self.header.to_bytes()).write(&[HEADER], &mut self.patch);
+        Edit::Put(&self.header.to_cell()).write(&[HEADER], &mut self.patch);
     }
 
     /// The part of the patch that the current command, script or transaction has written.
