@@ -56,7 +56,12 @@ fn metrics_come_in_the_classic_format_unless_openmetrics_is_requested() {
     assert!(open.ends_with("# EOF\n") && !classic.contains("# EOF"));
     for line in classic.split_once("\r\n\r\n").unwrap().1.lines().filter(|l| !l.starts_with('#')) {
         let (series, _) = line.rsplit_once(' ').unwrap();
-        assert!(open.contains(&format!("\n{series} ")), "{series}");
+        // A thread can end or change its kind between the two scrapes.
+        let expected = match series.split_once('{') {
+            Some((name @ "synod_thread_cpu_seconds_total", _)) => format!("\n{name}{{"),
+            _ => format!("\n{series} "),
+        };
+        assert!(open.contains(&expected), "{series}");
     }
 }
 
