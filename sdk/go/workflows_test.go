@@ -90,7 +90,7 @@ func TestAFailedStepIsRetriedAndAParentSurvivesAFailedChild(t *testing.T) {
 	}
 	equal(t, len(failed), 1)
 	equal(t, must(runs.Get(ctx, failed[0])).Steps[0].Failures, 2)
-	is(t, errors.Join(table.Put(ctx, "lamps", 1), runs.Retry(ctx, failed[0]), runs.Result(ctx, failed[0], nil)), nil)
+	is(t, errors.Join(table.Put(ctx, "lamps", 1), runs.ForceRetry(ctx, failed[0]), runs.Result(ctx, failed[0], nil)), nil)
 }
 
 func TestACanceledRunCompensatesAndMisuseFailsARun(t *testing.T) {
