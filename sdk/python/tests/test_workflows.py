@@ -84,7 +84,7 @@ def test_a_failed_step_is_retried_and_a_parent_survives_a_failed_child(client: C
         assert (failed.parent, runs.get(failed.id).steps[0].failures) == ("r", 2)
         assert "out of bounds" in str(failed.error)
         table.put("lamps", 1)
-        runs.retry(failed.id)
+        runs.retry(failed.id, force=True)
         assert runs.result(failed.id, timeout=PATIENCE) == "taken"
     assert table.get("lamps") == 0
 
