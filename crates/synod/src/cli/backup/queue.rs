@@ -39,8 +39,8 @@ pub fn restore_runs(
         }
         Err(Failure::Failed(format!(
             "runs are restored together with their queue, and queue {queue} exists; nothing was \
-             changed. Stop its workers, and first run `synod tables delete {queue}{TABLE_SUFFIX}` and \
-             `synod del {prefix} --prefix`"
+             changed. Stop its workers, and first run `synod tables delete {queue}{TABLE_SUFFIX}` \
+             and `synod del {prefix} --prefix`"
         )))
     })?;
     restore_table()?;
