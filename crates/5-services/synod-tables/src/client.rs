@@ -130,9 +130,10 @@ pub trait Tables: Clone + Send + Sync + 'static {
             || txn.tasks.iter().any(|(_, task)| task.requires_new);
         let wants_task_ids = txn.has_named_tasks() || !txn.cancellations.is_empty();
         let only = txn.fallible_steps().next().filter(|_| !wants_failed_step).map(|own| own.1);
-        let finish = txn.finished_task().cloned();
+        let (finish, checked) = (txn.finished_task().cloned(), txn.check_run_starts());
         let ask = Ask::commit(Transaction { wants_failed_step, wants_task_ids, ..txn });
         async move {
+            checked?;
             let result = match self.ask(ask).await? {
                 Reply::Commit(result) => result,
                 Reply::Txn(result) => TransactionResult::of_plain(result),

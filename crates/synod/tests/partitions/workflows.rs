@@ -339,9 +339,13 @@ async fn restored_runs_continue_after_their_stored_steps_and_later_ones_can_star
         let txn = Transaction::default().enqueue("q", task.delay(Duration::from_millis(delay_ms)));
         node.remote.commit_transaction(txn).await.unwrap();
     };
+    let too_early = node.cluster.folder().join("too-early").display().to_string();
+    node.run(&format!("backups create {too_early}"));
     let worker = node.work(definitions());
     node.runs.start("confirm", "r", &3_600_000).await.unwrap();
     node.wait_until("r", RunState::Waiting).await;
+    let refusal = node.refuse(&format!("backups restore {too_early} --table q_synod-runs"));
+    assert!(refusal.contains("no table") && !refusal.contains("delete"), "{refusal}");
     start("delayed", 3_600_000).await;
     let backup = node.cluster.folder().join("backup").display().to_string();
     node.run(&format!("backups create {backup}"));
@@ -371,6 +375,9 @@ async fn a_start_is_refused_if_its_run_could_not_keep_its_promises() {
     node.run("tasks partitions old 0");
     let refusal = Workflows::new(&node.remote, "old").unwrap().start_task("w", "r", &()).await;
     assert!(matches!(refusal, Err(TableError::Invalid(why)) if why.contains("tasks upgrade old")));
+    let task = node.runs.start_task("w", "r", &()).await.unwrap().require_new();
+    let refusal = node.remote.commit_transaction(Transaction::default().enqueue("q", task)).await;
+    assert!(matches!(refusal, Err(TableError::Invalid(why)) if why.contains("start of a run")));
     let start =
         json!({"queue": "q", "workflow": "w", "id": "r", "payload": "1", "require_new": true});
     let schedule =
@@ -388,6 +395,16 @@ async fn a_start_is_refused_if_its_run_could_not_keep_its_promises() {
         let response = node.web().send(method, &format!("/synod/v1/{path}"), &body.to_string());
         response.is(400).assert_contains(words);
     }
+}
+
+#[tokio::test]
+async fn a_full_quota_refuses_new_runs_but_not_a_forced_cancellation() {
+    let node = Node::start().await;
+    node.runs.start("confirm", "r", &()).await.unwrap();
+    node.run("quotas set table q_synod-runs 1");
+    assert!(node.refuse("workflows start q other confirm").contains("quota"));
+    assert_eq!(node.runs.force_cancel("r").await, Ok(true));
+    assert_eq!(node.result("r").await, Err(WorkflowError::Canceled));
 }
 
 #[tokio::test]

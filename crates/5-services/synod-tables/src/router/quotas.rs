@@ -47,6 +47,12 @@ struct State {
 
 #[doc(hidden)]
 impl Router {
+    /// The same router, for the small writes that end or delete something. A full quota must not refuse them.
+    #[must_use]
+    pub fn ignoring_quotas(self) -> Self {
+        Router { ignores_quotas: true, ..self }
+    }
+
     /// Sets or removes a quota. Other nodes enforce it within a second.
     pub async fn set_quota(
         &self,
@@ -137,7 +143,8 @@ impl Router {
 
     /// Fails unless `bytes` fit into the quota with this catalog name. `charged` count until the next survey.
     async fn admit(&self, name: &str, bytes: u64, charged: u64) -> Result<(), TableError> {
-        let Some(limit) = self.limit_of(name).await else { return Ok(()) };
+        let limit = self.limit_of(name).await.filter(|_| !self.ignores_quotas);
+        let Some(limit) = limit else { return Ok(()) };
         let outdated_survey = {
             let state = lock(&self.quotas.state);
             let admitted = state.admitted.get(name).copied().unwrap_or(0);

@@ -171,6 +171,7 @@ impl Wire for TxnTask {
             body: TaskBody::take(input)?,
             options: TaskOptions::default(),
             requires_new: false,
+            starts_run: false,
         })
     }
 }

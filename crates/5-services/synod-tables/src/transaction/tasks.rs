@@ -15,6 +15,8 @@ pub struct TxnTask {
     pub(crate) body: TaskBody,
     pub(crate) options: TaskOptions,
     pub(crate) requires_new: bool,
+    /// Only the client knows this. The node gets a plain task.
+    pub(crate) starts_run: bool,
 }
 
 impl Transaction {
@@ -106,7 +108,19 @@ impl Transaction {
         }
     }
 
+    /// Refuses the options that would hold for a run's first task, but not for the run.
+    #[doc(hidden)]
+    pub fn check_run_starts(&self) -> Result<(), TableError> {
+        let mut starts = self.tasks.iter().map(|(_, task)| task).filter(|task| task.starts_run);
+        ensure(starts.all(|task| !task.requires_new && task.options.timeout_ms.is_none()), || {
+            "the start of a run cannot have `require_new` or a timeout, because they concern only \
+             its first task; put a condition on a row of the transaction"
+                .into()
+        })
+    }
+
     pub(super) fn check_tasks(&self) -> Result<(), TableError> {
+        self.check_run_starts()?;
         self.tasks.iter().try_for_each(|(queue, task)| task.check(queue))?;
         for (queue, id) in &self.cancellations {
             check_task_name("a queue name", queue)?;
@@ -135,7 +149,7 @@ impl TxnTask {
             backoff_ms: 1000,
             traceparent: String::new(),
         };
-        TxnTask { body, options: TaskOptions::default(), requires_new: false }
+        TxnTask { body, options: TaskOptions::default(), requires_new: false, starts_run: false }
     }
 
     /// Names the task. If the ID is taken, the transaction commits without it, and its result lists it among
@@ -194,8 +208,15 @@ impl TxnTask {
         self
     }
 
+    /// Marks it as the start of a workflow's run.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn starting_run(self) -> Self {
+        TxnTask { starts_run: true, ..self }
+    }
+
     fn check(&self, queue: &str) -> Result<(), TableError> {
-        let TxnTask { body, options, requires_new } = self;
+        let TxnTask { body, options, requires_new, .. } = self;
         ensure(!requires_new || options.id.is_some(), || {
             "a task that must be new needs an ID".into()
         })?;

@@ -79,8 +79,8 @@ impl<K: Kv> Workflows<K> {
     /// Checks a start, and returns its task for [`Transaction::enqueue`] in this queue. It also makes the
     /// cluster watch the queue for stuck runs.
     ///
-    /// The task changes nothing if the run exists. The transaction does not tell whether it does, and options
-    /// that you add to the task, such as `require_new`, concern only the task.
+    /// The task changes nothing if the run exists, and the transaction does not tell whether it does. It may
+    /// get a delay and a priority. A transaction refuses it with `require_new` or a timeout.
     pub async fn start_task(
         &self,
         workflow: &str,
@@ -88,7 +88,7 @@ impl<K: Kv> Workflows<K> {
         payload: &impl Serialize,
     ) -> std::result::Result<TxnTask, TableError> {
         let payload = self.prepare(workflow, id, &encode(payload)?).await?;
-        Ok(TxnTask::new(payload).id(id).attempts(TASK_ATTEMPTS))
+        Ok(TxnTask::new(payload).id(id).attempts(TASK_ATTEMPTS).starting_run())
     }
 
     /// Starts a run with the ID `id@TIME` at these times. It is one of the queue's schedules.

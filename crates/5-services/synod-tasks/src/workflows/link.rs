@@ -72,6 +72,7 @@ impl Link {
 
     /// Repeats the call while that is safe, and no node serves it.
     pub async fn call(&self, call: &Call, effects: &Transaction) -> Result<Reply, TableError> {
+        effects.check_run_starts()?;
         let (started_at, mut backoff, mut unknown) = (Instant::now(), BACKOFF, None);
         loop {
             let error = match Box::pin(self.send(call, effects)).await {

@@ -148,10 +148,10 @@ pub(super) struct RunRecord {
     pub must_reach_steps: bool,
     /// A join has given its failure to its parent.
     pub is_joined: bool,
-    /// The last wait that was canceled, or failed step that the function has gone on from. The function may
-    /// be compensating for it, so changed code must still reach it.
+    /// The last wait that was canceled or has timed out, or failed step that the function has gone on from.
+    /// The function may be compensating for it, so changed code must still reach it.
     pub setback: Option<String>,
-    /// It has had such a step, or a timeout.
+    /// It has had such a step. A forced retry does not reset this.
     pub may_have_compensated: bool,
     pub stall: Option<Stall>,
     /// When the function last got an outcome or a turn, and so began its next step.

@@ -77,7 +77,9 @@ impl WorkflowService {
                 .await
             }
             Call::Cancel { id, force } => {
-                self.change_run(id, &[run_key(id)], &|rows| rules::cancel(rows, id, *force)).await
+                let service = if *force { &self.ignoring_quotas() } else { self };
+                let rule = |rows: &mut Rows| rules::cancel(rows, id, *force);
+                service.change_run(id, &[run_key(id)], &rule).await
             }
             Call::Retry { id, force } => {
                 self.change_run(id, &[run_key(id)], &|rows| rules::retry(rows, id, *force)).await
@@ -119,6 +121,10 @@ impl WorkflowService {
                 reply
             }
         }
+    }
+
+    pub(super) fn ignoring_quotas(&self) -> Self {
+        WorkflowService { router: self.router.clone().ignoring_quotas(), ..self.clone() }
     }
 
     /// `keys` are those that the rule is expected to read.
@@ -183,13 +189,16 @@ impl WorkflowService {
 
     /// A queue in the key-value store would take a run's first task, but no later one.
     async fn require_partitions(&self) -> Result<()> {
-        if Box::pin(self.tasks.partition_count()).await.map_err(to_table_error)? > 0 {
-            return Ok(());
-        }
-        // No run has this task. The transaction gives a new queue its partition, or is refused.
-        let probe = Transaction::default().cancel(&self.queue, "@0");
-        let committed = Box::pin(self.router.commit_transaction(probe)).await;
-        committed.map(drop).map_err(TableError::into_retryable)
+        let opened = Box::pin(self.tasks.partitions.open()).await;
+        opened.map_err(|error| TableError::from(error).into_retryable())?;
+        let layout = Box::pin(self.tasks.layout_with(&[])).await?.0;
+        let queue = &self.queue;
+        layout.partitioned().map(drop).ok_or_else(|| {
+            invalid(format!(
+                "queue {queue} stores its tasks in the key-value store, and so cannot have workflows: \
+                 run `synod tasks upgrade {queue}`"
+            ))
+        })
     }
 
     async fn create(&self) -> Result<()> {

@@ -145,7 +145,8 @@ impl WorkflowService {
         let page = self.page(&scan).await?;
         let keys = Vec::from_iter(page.rows.iter().map(|(key, _)| key.to_string()));
         let (read, is_last) = ([run_key(&run.info.id)], page.next.is_none());
-        self.change(&read, &|rows| rules::expire(rows, run, &keys, is_last)).await.map(drop)
+        let service = self.ignoring_quotas();
+        service.change(&read, &|rows| rules::expire(rows, run, &keys, is_last)).await.map(drop)
     }
 }
 

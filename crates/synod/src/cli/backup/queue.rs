@@ -3,6 +3,7 @@
 //! As with keys, each appears complete and what exists is kept, so an interrupted restore can be repeated.
 
 use futures_util::future::join_all;
+use synod::backup::TableRows;
 use synod::client::{Consistency, Kv, Remote};
 use synod::kv::{KeyRange, RangeRequest};
 use synod_server::ExtractedQueue;
@@ -11,6 +12,7 @@ use synod_tasks::{Queue, QueueItem, QueueRestore, Restored, TASKS_PREFIX, TaskEr
 
 use super::copy::PartCopy;
 use super::draft::Names;
+use super::failure;
 use super::keys::{progress_meter, report};
 use crate::cli::Outcome;
 use crate::cli::connect::block_on;
@@ -18,7 +20,7 @@ use crate::cli::failure::Failure;
 use crate::cli::import::{Reason, Summary};
 
 pub fn restore_queue(copy: &PartCopy<'_>, names: Names<'_>) -> Outcome {
-    let (summary, outcome) = copy_queue(copy, names)?;
+    let (summary, outcome) = write_queue(copy, names, extract_queue(copy, names)?);
     report(copy, &format!("queue {}", names.source), &summary, outcome)
 }
 
@@ -29,6 +31,15 @@ pub fn restore_runs(
     names: Names<'_>,
     restore_table: impl FnOnce() -> Outcome,
 ) -> Outcome {
+    // The refusal below advises deletions, so the backup must first prove to have both parts.
+    let table = format!("{}{TABLE_SUFFIX}", names.source);
+    let verified = copy.reader().and_then(|reader| {
+        let mut rows = TableRows::new(reader, &table)?;
+        while rows.next_rows()?.is_some() {}
+        Ok(())
+    });
+    verified.map_err(|error| failure(&copy.path, error))?;
+    let items = extract_queue(copy, names)?;
     let (queue, prefix) = (names.target, format!("{TASKS_PREFIX}{}/", names.target));
     block_on(async {
         let range = KeyRange::prefix(prefix.clone());
@@ -39,17 +50,21 @@ pub fn restore_runs(
         }
         Err(Failure::Failed(format!(
             "runs are restored together with their queue, and queue {queue} exists; nothing was \
-             changed. Stop its workers, and first run `synod tables delete {queue}{TABLE_SUFFIX}` \
-             and `synod del {prefix} --prefix`"
+             changed. Restore them beside it with `--as OTHER{TABLE_SUFFIX}`. Or stop its workers, \
+             take a backup, because a queue cannot be undeleted, and first run \
+             `synod tables delete {queue}{TABLE_SUFFIX}` and `synod del {prefix} --prefix`"
         )))
     })?;
     restore_table()?;
-    let (summary, outcome) = copy_queue(copy, names)?;
+    let (summary, outcome) = write_queue(copy, names, items);
     summary.report(outcome, "restore", "restored")
 }
 
-fn copy_queue(copy: &PartCopy<'_>, names: Names<'_>) -> Result<(Summary, Outcome), Failure> {
-    let items = copy.extract(|into| ExtractedQueue::load(&|| copy.reader(), names.source, into))?;
+fn extract_queue(copy: &PartCopy<'_>, names: Names<'_>) -> Result<ExtractedQueue, Failure> {
+    copy.extract(|into| ExtractedQueue::load(&|| copy.reader(), names.source, into))
+}
+
+fn write_queue(copy: &PartCopy<'_>, names: Names<'_>, items: ExtractedQueue) -> (Summary, Outcome) {
     let mut summary = Summary::new();
     summary.noun = "task";
     let outcome = block_on(async {
@@ -59,7 +74,7 @@ fn copy_queue(copy: &PartCopy<'_>, names: Names<'_>) -> Result<(Summary, Outcome
         restore.finish().await;
         written
     });
-    Ok((summary, outcome))
+    (summary, outcome)
 }
 
 async fn write_all(

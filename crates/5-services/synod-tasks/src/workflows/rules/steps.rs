@@ -81,8 +81,9 @@ pub fn act(
     run.go_on();
     match step.outcome {
         Outcome::Failed { .. } => run.failed_step = Some(name.clone()),
-        Outcome::Canceled => (run.setback, run.may_have_compensated) = (Some(name.clone()), true),
-        Outcome::TimedOut => run.may_have_compensated = true,
+        Outcome::Canceled | Outcome::TimedOut => {
+            (run.setback, run.may_have_compensated) = (Some(name.clone()), true);
+        }
         Outcome::Pending | Outcome::Succeeded { .. } => {}
     }
     let is_pending = step.outcome == Outcome::Pending;

@@ -382,17 +382,28 @@ fn a_descendant_of_a_run_that_has_compensated_is_retried_only_by_force() {
     assert!(matches!(world.apply(|rows| retry(rows, grandchild, false)), Reply::Refused(_)));
 }
 
+fn required(world: &mut World) -> Vec<String> {
+    let task = world.run("r").task.unwrap();
+    match world.apply(|rows| resume(rows, &task, TaskPurpose::CONTINUE)) {
+        Reply::Resumed(run) => run.required_steps,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn changed_code_must_reach_the_wait_that_has_timed_out() {
+    let (mut world, turn) = World::with_run();
+    world.act("r", turn, &receive("a"));
+    world.now_ms += 500;
+    let turn = world.resume("r");
+    assert_eq!(world.act("r", turn, &receive("a")), Reply::Stored(Outcome::TimedOut));
+    world.act("r", turn, &step("release", Ok("1"), 1));
+    assert_eq!(required(&mut world), ["a"]);
+}
+
 #[test]
 fn changed_code_must_reach_the_wait_that_was_canceled_until_a_forced_retry() {
     let (mut world, turn) = World::with_run();
-    let required = |world: &mut World| {
-        let task = world.run("r").task.unwrap();
-        let Reply::Resumed(run) = world.apply(|rows| resume(rows, &task, TaskPurpose::CONTINUE))
-        else {
-            panic!()
-        };
-        run.required_steps
-    };
     world.apply(|rows| cancel(rows, "r", false));
     world.act("r", turn, &receive("a"));
     world.act("r", turn, &step("release", Ok("1"), 1));

@@ -86,7 +86,7 @@ impl Clients {
         let id = format!("run-{}", self.checker.open().number());
         let plan = functions::plan(rng);
         if rng.u8(..3) == 0 {
-            let task = self.runs.start_task("parent", &id, &plan).await?.require_new();
+            let task = self.runs.start_task("parent", &id, &plan).await?;
             self.router.commit_transaction(Transaction::default().enqueue(RUNS, task)).await?;
             self.checker.open().count("committed_starts");
         } else {
