@@ -112,6 +112,12 @@ pub enum Ask {
         table: String,
         call: IndexCall,
     },
+    /// Fails unless the team that owns this name in the catalog has room to restore this many further bytes.
+    #[doc(hidden)]
+    RoomToRestore {
+        table: String,
+        bytes: u64,
+    },
     /// `Overview` with only the tables that the user may read.
     #[doc(hidden)]
     VisibleOverview,
@@ -208,6 +214,7 @@ impl Ask {
             | Ask::Queue { .. }
             | Ask::Workflow { .. }
             | Ask::Draft { .. }
+            | Ask::RoomToRestore { .. }
             | Ask::GiveUp { .. }
             | Ask::ChangeSite { .. }
             | Ask::Overview
@@ -239,7 +246,7 @@ impl Ask {
                 )
             }
             Ask::Snapshot { call, .. } => !matches!(call, SnapshotCall::Take { .. }),
-            Ask::Quarantined | Ask::Deleted | Ask::Format => true,
+            Ask::Quarantined | Ask::Deleted | Ask::Format | Ask::RoomToRestore { .. } => true,
             Ask::Draft { call, .. } => !matches!(call, DraftCall::Publish { .. }),
             Ask::GiveUp { dry_run, .. } => *dry_run,
             _ => matches!(self.kind(), AskKind::Scan(_) | AskKind::Describe(_)),
@@ -259,7 +266,7 @@ wire!(enum Ask {
     45 => Quarantined, 46 => GiveUp { table, partition, dry_run },
     13 => Deleted, 14 => Undelete { table, id, replace }, 15 => Purge { table, id },
     16 => FinishUpgrade, 80 => Format, 81 => Draft { table, call }, 82 => VisibleOverview,
-    90 => Index { table, call },
+    83 => RoomToRestore { table, bytes }, 90 => Index { table, call },
 });
 wire!(enum Reply {
     0 => Done, 1 => Txn(result), 2 => Page(page), 3 => Table(table), 4 => Overview(overview),

@@ -113,6 +113,22 @@ impl QueueItem {
         }
     }
 
+    /// About what it adds to its team's usage.
+    #[must_use]
+    pub fn size_bytes(&self) -> u64 {
+        let contents = match self {
+            QueueItem::Task { task, .. } => {
+                let texts =
+                    task.after.iter().chain([&task.payload, &task.error, &task.traceparent]);
+                texts.map(String::len).sum()
+            }
+            QueueItem::Success { result, .. } => result.as_ref().map_or(0, Bytes::len),
+            QueueItem::Setting { value, .. } => value.len(),
+            QueueItem::Invalid(_) => return 0,
+        };
+        (self.name().len() + contents) as u64 + RECORD_BYTES
+    }
+
     /// A task's ID, or a key.
     #[must_use]
     pub fn name(&self) -> &str {
@@ -141,6 +157,12 @@ impl<K: Kv> QueueRestore<K> {
         let lease = names::grant(&queue.kv, 0).await?;
         let instance = queue.kv.get(queue.keys.single("limits")).await?.0.revision.0.unsigned_abs();
         Ok(QueueRestore { queue, replace, is_partitioned, ids, lease, instance })
+    }
+
+    /// Whether the item is a task that the queue has, and keeps.
+    #[must_use]
+    pub fn skips(&self, item: &QueueItem) -> bool {
+        !self.replace && matches!(item, QueueItem::Task { task, .. } if self.ids.contains(&task.id))
     }
 
     /// Several calls may run at once.
@@ -245,3 +267,6 @@ impl<K: Kv> QueueRestore<K> {
 fn without_attempt(task: TaskRecord) -> TaskRecord {
     TaskRecord { begun: task.begun.saturating_sub(1), ..task }
 }
+
+/// An allowance for an item's numbers, its key and its index entries.
+const RECORD_BYTES: u64 = 128;

@@ -11,7 +11,7 @@ use synod::tasks::{NewTask, Queue, TaskFailure, WorkerOptions};
 use synod::workflows::{Definitions, Retries, Run, RunError, RunState, WorkflowError, Workflows};
 use synod_testkit::cluster::Cluster;
 use synod_testkit::web_client::WebClient;
-use synod_testkit::{TIMEOUT, refused, succeed, synod};
+use synod_testkit::{TIMEOUT, refused, succeed, synod, wait_for};
 use tokio::runtime::Builder;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
@@ -27,7 +27,10 @@ struct Node {
 
 impl Node {
     async fn start() -> Self {
-        let cluster = Cluster::start(1);
+        Node::of(Cluster::start(1)).await
+    }
+
+    async fn of(cluster: Cluster) -> Self {
         let remote = Remote::new(&cluster.clients(), RemoteOptions::default()).unwrap();
         remote.create_table("rows", Scheme::Hash(2)).await.unwrap();
         Node { runs: Workflows::new(&remote, "q").unwrap(), cluster, remote }
@@ -367,6 +370,27 @@ async fn restored_runs_continue_after_their_stored_steps_and_later_ones_can_star
     );
     assert_eq!(node.runs.describe("delayed").await.unwrap().steps, []);
     assert_eq!(node.count("reserve").await, 3);
+}
+
+#[tokio::test]
+async fn a_restored_moment_has_the_runs_that_no_worker_had_begun() {
+    let folder = tempfile::tempdir().unwrap();
+    let location = folder.path().display().to_string();
+    let flags = ["--backup-to", &location, "--recovery-window", "1d"];
+    let node = Node::of(Cluster::start_with(1, &flags)).await;
+    let task = node.runs.start_task("confirm", "unbegun", &1).await.unwrap();
+    node.remote.commit_transaction(Transaction::default().enqueue("q", task)).await.unwrap();
+    let restore = format!("backups restore {location} --at now");
+    let printed = wait_for("a moment with the task", TIMEOUT, || {
+        let line =
+            format!("{restore} --queue q --as probe --endpoints {}", node.cluster.endpoints());
+        let output = synod(&Vec::from_iter(line.split(' '))).output().unwrap();
+        String::from_utf8(output.stdout).ok().filter(|text| text.contains("restored 1 task"))
+    });
+    assert!(!printed.contains("synod-restore-"), "{printed}");
+    node.run(&format!("{restore} --table q_synod-runs --as old_synod-runs"));
+    let run = Workflows::new(&node.remote, "old").unwrap().describe("unbegun").await.unwrap();
+    assert_eq!(run.info.state, RunState::Running);
 }
 
 #[tokio::test]

@@ -208,6 +208,12 @@ impl Router {
                 return Box::pin(self.purge_one(&table, id)).await.map(|()| Reply::Done);
             }
             Ask::Draft { table, call } => return Box::pin(self.call_draft(&table, call)).await,
+            Ask::RoomToRestore { table, bytes } => {
+                if let Some(team) = crate::team::owner_of_table(&table) {
+                    Box::pin(self.check_room_to_restore(team, bytes)).await?;
+                }
+                return Ok(Reply::Done);
+            }
             Ask::Format => {
                 return self.current_format().await.map(|format| Reply::Format(format.0));
             }

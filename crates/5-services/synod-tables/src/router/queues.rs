@@ -12,7 +12,7 @@ use synod_client::{ClientError, Consistency, Kv};
 use synod_request::groups::{BackupCall, Call, LeaderCall, Outcome};
 use synod_request::kv::{KeyRange, PutRequest, RangeRequest};
 use synod_request::tasks::{
-    Answer, Command, Ending, Place, Query, QueueCall, QueuedTask, State, Suspects,
+    Answer, Command, Ending, Item, Place, Query, QueueCall, QueuedTask, State, Suspects,
 };
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::Instant;
@@ -183,6 +183,11 @@ impl Router {
         if let Command::Submit { tasks, .. } | Command::SubmitIndexed { tasks, .. } = &command {
             self.check_queue_quota(queue, size_of_tasks(tasks)).await?;
         }
+        if let Import { item, .. } = &command
+            && !Box::pin(self.admit_import(queue, item)).await?
+        {
+            return Ok(Answer::Nothing);
+        }
         let adds_tasks = matches!(command, Command::Submit { .. } | Command::SubmitIndexed { .. });
         let call = LeaderCall::Write(command.to_bytes());
         let answer =
@@ -197,6 +202,22 @@ impl Router {
             self.wake_workers(queue);
         }
         Ok(answer)
+    }
+
+    /// Checks an import against the team's quota. Returns false if the item must be skipped.
+    async fn admit_import(&self, queue: &str, item: &Item) -> Result<bool> {
+        let (bytes, is_scheduled) = match item {
+            Item::Task { task, .. } => (task.payload.len(), task.features.is_scheduled),
+            Item::Success { result, .. } => (result.len(), false),
+        };
+        let checked = self.check_queue_quota(queue, (item.id().len() + bytes) as u64).await;
+        if checked.is_ok() || !is_scheduled {
+            return checked.map(|()| true);
+        }
+        // A schedule's task only moves from a key that already counts, and workers need it to move. If that
+        // key is gone, another importer was faster.
+        let fired = KeyRange::one(queue_key(queue, &format!("fired/{}", item.id())));
+        Ok(self.read_ranges([fired], 0).await?.iter().any(|key| key.value.len() >= bytes))
     }
 
     /// The form of a command for partitions that take all tasks. `None` for a claim that must get nothing.

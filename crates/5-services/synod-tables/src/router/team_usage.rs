@@ -2,6 +2,9 @@
 //!
 //! A deletion frees a team's quota at once. The table is then kept only while it fits beside the rest. A
 //! table that an undelete has replaced is never purged early, so it keeps counting.
+//!
+//! The draft of a restore counts towards the limits, but displaces no deleted table, because it may never be
+//! published. A restore whose result would displace one is refused.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, OnceLock, Weak};
@@ -14,6 +17,7 @@ use tokio::time::timeout;
 
 use super::Router;
 use super::quotas::{MAX_AGE, table_size};
+use crate::draft::is_draft;
 use crate::error::TableError;
 use crate::quota::QuotaTarget;
 use crate::table::{Scheme, Table, original_name};
@@ -21,15 +25,15 @@ use crate::team::{Team, owner_of_table};
 
 /// Knows the sizes of files, which are in tables that all teams share.
 pub trait FileSizes: Send + Sync {
-    /// In bytes, for each team.
-    fn of_teams(&self, teams: Vec<String>) -> BoxFuture<'_, Result<Vec<u64>, String>>;
+    /// For each team, the bytes of all its files and those of the drafts among them.
+    fn of_teams(&self, teams: Vec<String>) -> BoxFuture<'_, Result<Vec<(u64, u64)>, String>>;
 }
 
 #[derive(Debug, Default)]
 pub(super) struct TeamFiles {
     source: OnceLock<Weak<dyn FileSizes>>,
     /// By the team's ID. Writes to tables do not depend on the index of files being available.
-    last_known: Mutex<BTreeMap<u32, u64>>,
+    last_known: Mutex<BTreeMap<u32, (u64, u64)>>,
 }
 
 /// All teams, by name.
@@ -47,6 +51,8 @@ pub struct TeamReport {
     pub team: Team,
     pub quota_bytes: Option<u64>,
     pub usage: TeamUsage,
+    /// The part of `usage` that is in drafts.
+    drafts: TeamUsage,
     /// Its deleted tables that may be purged, newest first, each with its partitions and bytes.
     deleted: Vec<(DeletionMark, usize, u64)>,
 }
@@ -97,7 +103,22 @@ impl TeamUsage {
 impl TeamReport {
     /// The deleted tables that do not fit into its limits, beside its data and those deleted later.
     fn surplus(&self) -> impl Iterator<Item = DeletionMark> {
-        let (mut partitions, mut bytes) = (self.usage.partitions, self.usage.bytes());
+        let TeamReport { usage, drafts, .. } = self;
+        self.surplus_beside(usage.partitions - drafts.partitions, usage.bytes() - drafts.bytes())
+    }
+
+    /// Whether a further deleted table would be purged once its drafts and this much more are its data.
+    fn would_displace(&self, added_bytes: u64) -> bool {
+        let (purged, bytes) = (Vec::from_iter(self.surplus()), self.usage.bytes());
+        self.surplus_beside(self.usage.partitions, bytes + added_bytes)
+            .any(|mark| !purged.contains(&mark))
+    }
+
+    fn surplus_beside(
+        &self,
+        mut partitions: usize,
+        mut bytes: u64,
+    ) -> impl Iterator<Item = DeletionMark> {
         self.deleted.iter().filter_map(move |&(mark, own_partitions, own_bytes)| {
             let fits = self.allows(partitions + own_partitions, bytes, own_bytes);
             if fits {
@@ -129,12 +150,13 @@ impl Router {
             let records = &self.catalog_copy(consistency).await?.records;
             for (name, team) in &records.teams {
                 let quota = records.quotas.get(&QuotaTarget::Team(name.clone()).catalog_name());
-                let (usage, deleted) = Default::default();
+                let (usage, drafts, deleted) = Default::default();
                 let report = TeamReport {
                     name: name.clone(),
                     team: *team,
                     quota_bytes: quota.copied(),
                     usage,
+                    drafts,
                     deleted,
                 };
                 teams.insert(name.clone(), report);
@@ -165,6 +187,9 @@ impl Router {
                 Some(mark) => report.deleted.push((mark, table.all_partitions().count(), bytes)),
                 None => report.usage.add(&table, bytes),
             }
+            if is_draft(&table.name) {
+                report.drafts.add(&table, bytes);
+            }
         }
         let mut known = lock(&self.team_files.last_known);
         let file_error = file_sizes
@@ -172,7 +197,8 @@ impl Router {
             .err();
         for (report, key_bytes) in teams.values_mut().zip(key_sizes) {
             report.usage.key_bytes = key_bytes;
-            report.usage.file_bytes = known.get(&report.team.id).copied().unwrap_or(0);
+            (report.usage.file_bytes, report.drafts.file_bytes) =
+                known.get(&report.team.id).copied().unwrap_or_default();
         }
         Ok(TeamSurvey { teams: teams.into_values().collect(), file_error })
     }
@@ -200,6 +226,22 @@ impl Router {
         }
     }
 
+    /// Fails unless a team can keep its drafts and this many further bytes, and also its deleted tables.
+    pub async fn check_room_to_restore(&self, team: &str, bytes: u64) -> Result<(), TableError> {
+        let bytes = bytes.min(MAX_RESTORED_BYTES);
+        if bytes > 0 {
+            self.check_team_room(team, bytes).await?;
+        }
+        let survey = self.survey_teams(Consistency::Linearizable).await?;
+        if survey.teams.iter().any(|report| report.name == team && report.would_displace(bytes)) {
+            return Err(TableError::QuotaExceeded(format!(
+                "the restored data would displace a deleted table or topic of team {team}: purge those \
+                 that nobody needs, or raise the limits with `synod teams alter`"
+            )));
+        }
+        Ok(())
+    }
+
     /// Purges the deleted tables that exceed their team's limits.
     pub async fn purge_beyond_limits(&self, survey: &TeamSurvey) -> Result<(), TableError> {
         let marks = Vec::from_iter(survey.teams.iter().flat_map(TeamReport::surplus));
@@ -212,7 +254,7 @@ impl Router {
         Ok(())
     }
 
-    async fn file_sizes(&self, teams: Vec<String>) -> Result<Vec<u64>, String> {
+    async fn file_sizes(&self, teams: Vec<String>) -> Result<Vec<(u64, u64)>, String> {
         let source = self.team_files.source.get().and_then(Weak::upgrade);
         let Some(source) = source.filter(|_| !teams.is_empty()) else { return Ok(Vec::new()) };
         let sizes = timeout(MAX_AGE, source.of_teams(teams)).await;
@@ -230,6 +272,9 @@ impl Router {
     }
 }
 
+/// A client states the size, and sums with it must not overflow.
+const MAX_RESTORED_BYTES: u64 = 1 << 60;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -244,6 +289,7 @@ mod tests {
                 team: Team { id: 1, max_partitions, state: TeamState::Active },
                 quota_bytes,
                 usage: TeamUsage { partitions: 2, file_bytes: 100, ..TeamUsage::default() },
+                drafts: TeamUsage::default(),
                 deleted: vec![(mark(3), 1, 50), (mark(2), 4, 10), (mark(1), 1, 10)],
             };
             Vec::from_iter(report.surplus().map(|mark| mark.number))
@@ -253,5 +299,26 @@ mod tests {
         assert_eq!(surplus(6, None), [2]);
         assert_eq!(surplus(8, Some(149)), [3]);
         assert_eq!(surplus(8, Some(99)), [3, 2, 1]);
+    }
+
+    #[test]
+    fn a_draft_purges_nothing_and_cannot_be_published_at_the_cost_of_a_deleted_table() {
+        let with_draft = |partitions, topic_bytes| {
+            let drafts = TeamUsage { partitions, topic_bytes, ..TeamUsage::default() };
+            TeamReport {
+                name: "shop".into(),
+                team: Team { id: 1, max_partitions: 4, state: TeamState::Active },
+                quota_bytes: Some(100),
+                usage: TeamUsage { partitions: 1 + partitions, table_bytes: 50, ..drafts },
+                drafts,
+                deleted: vec![(DeletionMark { number: 1, is_deleted: true }, 1, 30)],
+            }
+        };
+        for report in [with_draft(1, 21), with_draft(3, 0)] {
+            assert_eq!(report.surplus().count(), 0);
+            assert!(report.would_displace(0));
+        }
+        assert!(!with_draft(2, 20).would_displace(0));
+        assert!(with_draft(2, 20).would_displace(1));
     }
 }

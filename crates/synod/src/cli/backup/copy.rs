@@ -16,6 +16,8 @@ use crate::cli::failure::Failure;
 pub struct PartCopy<'a> {
     pub path: String,
     pub size_bytes: u64,
+    /// The file is the temporary one of `--at`, so its path means nothing to the user.
+    pub is_moment: bool,
     key: Option<BackupKey>,
     pub cluster: &'a Cluster,
     scratch: TempDir,
@@ -25,6 +27,7 @@ impl<'a> PartCopy<'a> {
     pub fn open(
         backup: &str,
         key: Option<BackupKey>,
+        is_moment: bool,
         cluster: &'a Cluster,
     ) -> Result<Self, Failure> {
         let (reader, path, size_bytes) = open(backup, key.clone())?;
@@ -32,7 +35,7 @@ impl<'a> PartCopy<'a> {
         let mut scratch = tempfile::Builder::new();
         scratch.prefix("synod-restore-").permissions(Permissions::from_mode(0o700));
         let scratch = scratch.tempdir().map_err(ExtractError::Io)?;
-        Ok(PartCopy { path, size_bytes, key, cluster, scratch })
+        Ok(PartCopy { path, size_bytes, is_moment, key, cluster, scratch })
     }
 
     pub fn reader(&self) -> Result<Reader, BackupError> {

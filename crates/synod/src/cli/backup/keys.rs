@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use synod::client::{ClientError, Kv, Remote, RequestError};
 use synod::kv::{Change, PutRequest, Refusal};
+use synod_base::readable::counted;
 use synod_base::{Revision, teams};
 use synod_resp::Reply;
 use synod_server::{ExtractError, ExtractedKey, ExtractedKeys, extract_redis_keys};
@@ -39,14 +40,29 @@ pub struct RedisRestore {
 impl RedisRestore {
     /// Without a team, it takes that of the URL's user. Reading a backup can take long, so a wrong address or
     /// password is reported here.
-    pub fn prepare(url: &str, team: Option<&str>, cluster: &Cluster) -> Result<Self, Failure> {
+    pub fn prepare(
+        url: &str,
+        from_team: Option<&str>,
+        replace: bool,
+        cluster: &Cluster,
+    ) -> Result<Self, Failure> {
         let to = Address::parse("target", url, cluster.access.read()?, cluster.timeout)?;
-        let mut connection = Connection::open(&to)?;
-        let team = match team {
-            Some(name) => Some(name.to_owned()),
-            None => team_of(&mut connection)?,
+        let to_team = team_of(&mut Connection::open(&to)?)?;
+        let Some(from_team) = from_team.filter(|name| Some(*name) != to_team.as_deref()) else {
+            return Ok(RedisRestore { to, team: to_team });
         };
-        Ok(RedisRestore { to, team })
+        let target = match to_team {
+            Some(name) => format!("the Redis of team {name}"),
+            None => "the shared Redis".into(),
+        };
+        if replace {
+            return Err(Failure::WrongUse(format!(
+                "the URL's login uses {target}, whose keys --replace would overwrite with those of team \
+                 {from_team}; give that team's login in the URL, or leave out --replace"
+            )));
+        }
+        writeln!(std::io::stdout(), "copying the keys of team {from_team} to {target}")?;
+        Ok(RedisRestore { to, team: Some(from_team.into()) })
     }
 
     /// The table in the backup that has the keys.
@@ -71,6 +87,15 @@ fn team_of(connection: &mut Connection) -> Result<Option<String>, Failure> {
     }))
 }
 
+/// 0 for a user who may not run `INFO`.
+fn evicted_keys(redis: &Address) -> Result<u64, Failure> {
+    let Reply::Bulk(info) = Connection::open(redis)?.call(&["INFO", "stats"])? else {
+        return Ok(0);
+    };
+    let info = String::from_utf8_lossy(&info);
+    Ok(info.lines().find_map(|line| line.strip_prefix("evicted_keys:")?.parse().ok()).unwrap_or(0))
+}
+
 /// Returns `None` for a key that is not selected.
 type Rename<'a> =
     &'a dyn Fn(&ExtractedKeys, &ExtractedKey) -> Result<Option<NewName>, ExtractError>;
@@ -80,8 +105,17 @@ impl KeyRestore<'_> {
         let copy = &self.copy;
         let mut file =
             copy.extract(|into| extract_redis_keys(copy.reader()?, team.as_deref(), into))?;
+        let evicted_before = evicted_keys(to)?;
         let mut target = Target::new(Connection::open(to)?, self.replace);
         let outcome = self.write_redis(&mut file, &mut target);
+        match evicted_keys(to) {
+            Ok(evicted) if evicted > evicted_before => eprintln!(
+                "synod: warning: Redis is at its maxmemory, and has evicted {} during the restore",
+                counted((evicted - evicted_before) as usize, "key")
+            ),
+            Ok(_) => {}
+            Err(_) => eprintln!("synod: warning: Redis does not say whether it has evicted keys"),
+        }
         self.report("Redis", &target.summary, outcome)
     }
 
@@ -188,8 +222,14 @@ impl KeyRestore<'_> {
 
 /// `selected` describes what was looked for in the backup.
 pub fn report(copy: &PartCopy<'_>, selected: &str, summary: &Summary, outcome: Outcome) -> Outcome {
-    let path = &copy.path;
-    if outcome.is_ok() && summary.total() == 0 {
+    let (path, is_empty) = (&copy.path, outcome.is_ok() && summary.total() == 0);
+    if copy.is_moment {
+        return match is_empty {
+            true => Err(Failure::Failed(format!("that moment has no {selected}"))),
+            false => summary.report(outcome, "restore", "restored"),
+        };
+    }
+    if is_empty {
         return Err(Failure::Failed(format!(
             "{path}: the backup has no {selected}; for older backups, see `synod backups list`"
         )));

@@ -9,6 +9,7 @@ mod keys;
 mod moment;
 mod queue;
 mod restore;
+mod room;
 mod standby;
 mod table;
 mod topic;

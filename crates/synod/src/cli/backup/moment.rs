@@ -175,10 +175,10 @@ pub fn list_ranges(location: &str, as_json: bool) -> Outcome {
         (listed.map_err(|error| failure(location, error))?, std::io::stdout().lock());
     for restorable in &all {
         let ranges = restorable.listing().ranges();
-        let of = if all.len() > 1 {
-            format!(" with {}", plain(&restorable.backup))
-        } else {
-            String::new()
+        let of = match (all.len(), restorable.listing().bases.is_empty()) {
+            (1, _) => String::new(),
+            (_, true) => " of a further cluster".into(),
+            (_, false) => format!(" with {}", plain(&restorable.backup)),
         };
         for (index, range) in ranges.iter().enumerate() {
             let [from, to] = [range.first_ms, range.last_ms].map(time_text);

@@ -108,9 +108,10 @@ pub struct Restore {
     /// space of all Redis keys in TMPDIR
     #[arg(long, value_name = "URL", group = "part")]
     redis: Option<String>,
-    /// With --redis: read the keys of this team [default: the team of the URL's user, if it has one]
+    /// With --redis: copy the keys of this team to the Redis of the URL's user [default: the team of
+    /// that user, if it has one]
     #[arg(long, value_name = "NAME", requires = "redis")]
-    team: Option<String>,
+    from_team: Option<String>,
     /// Restore only keys of the key-value store, except those with a lease or under synod/; needs
     /// twice the store's space in TMPDIR
     #[arg(long, group = "part")]
@@ -163,7 +164,9 @@ impl Restore {
                 "the name {REDIS_TABLE} is that of Redis's keys"
             )));
         }
-        let prepare = |url| RedisRestore::prepare(url, self.team.as_deref(), &self.cluster);
+        let prepare = |url| {
+            RedisRestore::prepare(url, self.from_team.as_deref(), self.replace, &self.cluster)
+        };
         let redis = self.redis.as_deref().map(prepare).transpose()?;
         let file =
             self.moment()?.map(|moment| moment.write_file(self.needed_kinds())).transpose()?;
@@ -180,11 +183,12 @@ impl Restore {
     fn find_complete(&self, redis: Option<&RedisRestore>) -> Result<String, Failure> {
         let (reader, path, _) = open(&self.backup, self.key_file.read()?)?;
         let topic = self.topic.as_ref().map(|name| Kind::Topic.catalog_name(name));
-        let queue = self.queue.as_ref().map(|name| format!("{QUEUE_PREFIX}{name}"));
-        let name = self.table.clone().or(topic).or(queue).or(redis.map(RedisRestore::table));
-        let gaps = reader.manifest.gaps_of(|table| match &name {
-            Some(name) => table.name == *name,
-            None => self.needed_kinds().contains(&table.kind()),
+        let queue = self.source_queue().map(|name| format!("{QUEUE_PREFIX}{name}"));
+        let names = [self.table.clone(), topic, queue, redis.map(RedisRestore::table)];
+        let names = Vec::from_iter(names.into_iter().flatten());
+        let gaps = reader.manifest.gaps_of(|table| match names.is_empty() {
+            true => self.needed_kinds().contains(&table.kind()),
+            false => names.contains(&table.name),
         });
         if gaps.is_empty() {
             return Ok(path);
@@ -196,6 +200,18 @@ impl Restore {
         )))
     }
 
+    /// If the table has a queue's runs, that queue's names in the backup and in the cluster.
+    fn queue_of_runs(&self) -> Option<(&str, &str)> {
+        let source = self.table.as_deref()?;
+        let target = self.new_name.as_deref().unwrap_or(source);
+        source.strip_suffix(TABLE_SUFFIX).zip(target.strip_suffix(TABLE_SUFFIX))
+    }
+
+    /// The backup's queue whose tasks are restored, alone or with its runs.
+    fn source_queue(&self) -> Option<&str> {
+        self.queue.as_deref().or(self.queue_of_runs().map(|(source, _)| source))
+    }
+
     fn moment(&self) -> Result<Option<Moment>, Failure> {
         let find = |at_ms| Moment::find(&self.backup, self.key_file.read()?, at_ms, self.partial);
         self.at.map(find).transpose()
@@ -205,6 +221,7 @@ impl Restore {
     /// transactions.
     fn needed_kinds(&self) -> &'static [PartitionKind] {
         match self {
+            _ if self.source_queue().is_some() => &[PartitionKind::TASKS, PartitionKind::ROWS],
             Restore { table: Some(_), .. } => &[PartitionKind::ROWS],
             Restore { topic: Some(_), .. } => {
                 &[PartitionKind::TOPIC, PartitionKind::TOPIC_COORDINATOR, PartitionKind::ROWS]
@@ -212,7 +229,6 @@ impl Restore {
             Restore { directory: Some(_), .. } => {
                 &[PartitionKind::FILE_INDEX, PartitionKind::FILE_CHUNKS]
             }
-            Restore { queue: Some(_), .. } => &[PartitionKind::TASKS, PartitionKind::ROWS],
             Restore { redis: Some(_), .. } => &[PartitionKind::REDIS],
             _ => &[],
         }
@@ -223,17 +239,19 @@ impl Restore {
             let target = self.new_name.as_deref().unwrap_or(source);
             Names { source, target, replace: self.replace, in_place: self.in_place }
         };
-        let copy = || PartCopy::open(&self.backup, self.key_file.read()?, &self.cluster);
+        let copy = || {
+            PartCopy::open(&self.backup, self.key_file.read()?, self.at.is_some(), &self.cluster)
+        };
         match (&self.table, &self.topic, &self.directory, &self.queue) {
             (Some(table), ..) => {
                 let names = names(table);
                 let restore =
                     || restore_table(&self.backup, self.key_file.read()?, names, &self.cluster);
-                match [names.source, names.target].map(|name| name.strip_suffix(TABLE_SUFFIX)) {
-                    [Some(source), Some(target)] => {
+                match self.queue_of_runs() {
+                    Some((source, target)) => {
                         restore_runs(&copy()?, Names { source, target, ..names }, restore)
                     }
-                    _ => restore(),
+                    None => restore(),
                 }
             }
             (_, Some(topic), ..) => restore_topic(&copy()?, names(topic), self.keep_records),

@@ -7,13 +7,14 @@ use futures_util::future::join_all;
 use synod::backup::TableRows;
 use synod::client::Remote;
 use synod::tables::{Key, MAX_TXN_STEPS, TableError, Tables};
-use synod_archive::BackupKey;
+use synod_archive::{BackupError, BackupKey};
 use synod_base::readable::counted;
 use synod_client::system_time_ms;
 use tokio::runtime::Handle;
 
 use super::bar::Bar;
 use super::draft::{Destination, Names};
+use super::room::check_room;
 use super::{blocking, failure, open, warn_if_stale};
 use crate::cli::Outcome;
 use crate::cli::connect::{Cluster, block_on};
@@ -31,16 +32,13 @@ pub fn restore_table(
     let mut rows = TableRows::new(reader, names.source).map_err(|error| failure(&path, error))?;
     let (settings, protocol) =
         (rows.table.settings, rows.reader.manifest.capture.protocols.of(&rows.table));
-    let mut bar = Bar::new("verifying");
-    while rows.next_rows().map_err(|error| failure(&path, error))?.is_some() {
-        bar.show(rows.reader.offset(), bytes);
-    }
-    drop(bar);
+    let row_bytes = verify_rows(&mut rows, bytes).map_err(|error| failure(&path, error))?;
     warn_if_stale(&rows.reader.manifest);
     let mut indexes = rows.indexes().to_vec();
     block_on(async {
         let remote = cluster.connect()?;
         let destination = Destination::check(Kind::Table, names, &remote).await?;
+        check_room(&remote, names.target, row_bytes).await?;
         if !destination.has_drafts() {
             for index in indexes.drain(..) {
                 eprintln!(
@@ -80,6 +78,20 @@ pub fn restore_table(
             }
         }
     })
+}
+
+/// Reads the backup to its end. Returns the size of the rows that have not expired.
+pub fn verify_rows(rows: &mut TableRows, backup_bytes: u64) -> Result<u64, BackupError> {
+    let (mut bar, mut row_bytes, now_ms) = (Bar::new("verifying"), 0, system_time_ms());
+    while let Some(some) = rows.next_rows()? {
+        for (key, value) in some {
+            if rows.deadline_ms(&key).is_none_or(|at_ms| at_ms > now_ms) {
+                row_bytes += (key.stored().len() + value.len()) as u64;
+            }
+        }
+        bar.show(rows.reader.offset(), backup_bytes);
+    }
+    Ok(row_bytes)
 }
 
 /// Runs on a blocking thread. Returns the number of rows. The inner error is the cluster's.

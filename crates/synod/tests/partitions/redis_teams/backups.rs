@@ -4,9 +4,9 @@ use std::process::Command;
 
 use synod_testkit::clients::is_installed;
 use synod_testkit::redis::talk;
-use synod_testkit::{refused, succeed};
+use synod_testkit::{refused, succeed, synod};
 
-use super::{EVICTION, Teams, USERS};
+use super::{EVICTION, Teams, USERS, fill};
 
 fn with_keys() -> Teams {
     let teams = Teams::start(1);
@@ -36,8 +36,38 @@ fn restored_keys_are_those_of_the_urls_team_unless_another_is_named() {
     teams.create("heir", &[]);
     let restore = ["backups", "restore", &location, "--redis", &teams.url("heir", 0)];
     assert!(refused(&restore, 1).contains("Redis keys of the team heir"));
-    succeed(&[&restore[..], &["--team", "shop"]].concat());
+    let printed = succeed(&[&restore[..], &["--from-team", "shop"]].concat());
+    assert!(printed.contains("team shop to the Redis of team heir"), "{printed}");
     talk(&mut teams.client("heir", 0), "KEYS * -> key-of-shop");
+}
+
+#[test]
+fn a_teams_keys_replace_only_those_of_its_own_redis() {
+    let teams = with_keys();
+    let location = back_up(&teams);
+    for user in USERS {
+        let (mut client, url) = (teams.client(user, 0), teams.url(user, 0));
+        talk(&mut client, "SET key-of-shop newer -> OK");
+        let restore =
+            ["backups", "restore", &location, "--redis", &url, "--from-team=shop", "--replace"];
+        if user == "shop" {
+            succeed(&restore);
+            talk(&mut client, "GET key-of-shop -> 1");
+        } else {
+            assert!(refused(&restore, 2).contains("would overwrite"));
+            talk(&mut client, "GET key-of-shop -> newer");
+        }
+    }
+}
+
+#[test]
+fn a_restore_warns_if_it_has_made_redis_evict_keys() {
+    let teams = with_keys();
+    fill(&mut teams.client("shop", 0));
+    let (location, url) = (back_up(&teams), teams.url("shop", 0));
+    talk(&mut teams.client("shop", 0), &format!("FLUSHALL -> OK\n{EVICTION}"));
+    let output = synod(&["backups", "restore", &location, "--redis", &url]).output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stderr).contains("has evicted"), "{output:?}");
 }
 
 #[test]

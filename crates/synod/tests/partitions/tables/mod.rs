@@ -17,6 +17,7 @@ mod ranges;
 mod recovery;
 mod replication;
 mod restarts;
+mod team_restores;
 mod transactions;
 mod undelete;
 mod writers;

@@ -62,6 +62,10 @@ impl ExtractedKeys {
         Ok(key.map_err(|error| EngineError::Damaged(error.to_string()))?.map(|key| key.value))
     }
 
+    pub(super) fn rewind(&mut self) {
+        self.cursor.clear();
+    }
+
     /// The next keys, few enough to write concurrently. `None` at the end.
     pub fn next_page(&mut self) -> Result<Option<Vec<ExtractedKey>>, ExtractError> {
         let (mut page, mut size_bytes) = (Vec::new(), 0);

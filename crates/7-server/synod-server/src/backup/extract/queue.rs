@@ -15,24 +15,33 @@ use synod_state::Machine;
 use synod_state::kv::FrozenKv;
 use synod_state::tasks::QueuePartition;
 use synod_storage::engine::{EngineError, WriteBatch};
-use synod_tables::QUEUE_PREFIX;
+use synod_tables::{CATALOG_PREFIX, QUEUE_PREFIX};
 use synod_tasks::{QueueItem, TASK_CURSOR_PREFIX, TASKS_PREFIX};
 
 use super::outboxes::{Outboxes, read_outboxes};
 use super::{ExtractError, ExtractedKeys, Scratch};
+use crate::backup::catalog::catalog_records;
 
 /// It reads from the scratch directory.
 pub struct ExtractedQueue {
     prefix: String,
     keys: ExtractedKeys,
-    /// Those with unread tasks, each with the last key that was read.
-    partitions: Vec<(QueuePartition, Bytes)>,
+    partitions: Vec<QueuePartition>,
+    cursor: Cursor,
     /// Of the backup.
     time_ms: u64,
     /// The tasks of committed transactions that had not reached the queue.
     undelivered: Vec<QueueItem>,
     /// The results of the tasks that such transactions have finished, by ID and instance.
     finished: BTreeMap<(String, u64), String>,
+}
+
+/// How far the items after those in keys have been read.
+#[derive(Default)]
+struct Cursor {
+    partition: usize,
+    last_key: Bytes,
+    has_ended: bool,
 }
 
 impl ExtractedQueue {
@@ -45,10 +54,19 @@ impl ExtractedQueue {
         let prefix = format!("{TASKS_PREFIX}{name}/");
         let keys = ExtractedKeys::load(open()?, prefix.as_bytes(), &scratch)?;
         let mut backup = open()?;
-        let table = backup.manifest.capture.catalog.table(&format!("{QUEUE_PREFIX}{name}"));
+        let table_name = format!("{QUEUE_PREFIX}{name}");
+        let table = backup.manifest.capture.catalog.table(&table_name).ok();
         let groups = table.into_iter().flat_map(|table| &table.partitions).map(|one| one.group);
         // Without this key, the table is that of a deleted queue.
         let is_in_use = keys.get(format!("{prefix}partitions").as_bytes())?.is_some();
+        // The file of a moment has only the kinds of tables that were asked for. A queue that has lost its
+        // table is missing in the store's catalog too.
+        if is_in_use && table.is_none() {
+            let key = format!("{CATALOG_PREFIX}{table_name}");
+            if catalog_records(&*scratch.engine)?.iter().any(|record| record.key == key) {
+                return Err(ExtractError::NotFound(format!("partitions of queue {name}")));
+            }
+        }
         let groups = Vec::from_iter(groups.filter(|_| is_in_use));
         if !groups.is_empty() {
             let is_wanted = |part| matches!(part, Part::Keys(group) if groups.contains(&group));
@@ -63,7 +81,7 @@ impl ExtractedQueue {
             // A partition keeps the changes in memory.
             let mut partition = QueuePartition::load(scratch.state(group))?;
             partition.execute(&commit, &mut WriteBatch::default())?;
-            partitions.push((partition, Bytes::new()));
+            partitions.push(partition);
         }
         let cursors = if messages.is_empty() { BTreeMap::new() } else { cursors(&scratch, name)? };
         for (group, sequence, body) in messages {
@@ -74,13 +92,21 @@ impl ExtractedQueue {
                 undelivered.extend(task.map(|task| QueueItem::Task { task, is_dead: false }));
             }
         }
-        Ok(ExtractedQueue { prefix, keys, partitions, time_ms, undelivered, finished })
+        let cursor = Cursor::default();
+        Ok(ExtractedQueue { prefix, keys, partitions, cursor, time_ms, undelivered, finished })
+    }
+
+    /// The next page is the first again.
+    pub fn rewind(&mut self) {
+        self.keys.rewind();
+        self.cursor = Cursor::default();
     }
 
     /// The next items, which may be none. `None` at the end.
     pub fn next_page(&mut self) -> Result<Option<Vec<QueueItem>>, ExtractError> {
         let Some(items) = self.next_in_queue()? else {
-            return Ok(Some(std::mem::take(&mut self.undelivered)).filter(|all| !all.is_empty()));
+            let has_ended = std::mem::replace(&mut self.cursor.has_ended, true);
+            return Ok((!has_ended).then(|| self.undelivered.clone()));
         };
         Ok(Some(items.into_iter().filter_map(|item| self.apply_finish(item)).collect()))
     }
@@ -110,14 +136,15 @@ impl ExtractedQueue {
     }
 
     fn next_in_partitions(&mut self) -> Result<Option<Vec<QueueItem>>, ExtractError> {
-        let Some((partition, after)) = self.partitions.last_mut() else { return Ok(None) };
-        let items = match partition.query(&Query::Export { after: after.clone() })? {
+        let cursor = &mut self.cursor;
+        let Some(partition) = self.partitions.get_mut(cursor.partition) else { return Ok(None) };
+        let items = match partition.query(&Query::Export { after: cursor.last_key.clone() })? {
             Answer::Items(items) => items,
             _ => Vec::new(),
         };
         match items.last() {
-            Some((key, _)) => after.clone_from(key),
-            None => drop(self.partitions.pop()),
+            Some((key, _)) => cursor.last_key.clone_from(key),
+            None => (cursor.partition, cursor.last_key) = (cursor.partition + 1, Bytes::new()),
         }
         let convert = |(_, item): (Bytes, Option<_>)| QueueItem::in_partition(item?, self.time_ms);
         Ok(Some(items.into_iter().filter_map(convert).collect()))

@@ -11,8 +11,8 @@ use synod_node::{Identity, RequestError};
 use synod_state::auth::{Access, AuthQuestion, AuthRefusal, Permission};
 use synod_state::kv::KeyRange;
 use synod_tables::{
-    Ask, AskKind, CATALOG_PREFIX, DraftCall, TOPIC_PREFIX, TableError, Transaction, final_name,
-    is_draft,
+    Ask, AskKind, CATALOG_PREFIX, DraftCall, QUEUE_PREFIX, TOPIC_PREFIX, TableError, Transaction,
+    final_name, is_draft,
 };
 
 use super::TableApi;
@@ -49,6 +49,10 @@ pub(crate) async fn check(
             AuthQuestion::IsPermitted(Permission { access: Access::Read, range })
         }
         Ask::Queue { queue, call } => call.needs(queue),
+        Ask::RoomToRestore { table, .. } => match table.strip_prefix(QUEUE_PREFIX) {
+            Some(queue) => on_tasks(queue, Access::ReadWrite),
+            None => AuthQuestion::IsRoot,
+        },
         Ask::Format => return Ok(()),
         _ => match ask.kind() {
             AskKind::Scan(table) | AskKind::Describe(table) => on_rows(table, Access::Read),
@@ -63,11 +67,17 @@ impl TableApi {
     /// Replacing a topic needs root, like an undelete.
     pub(super) fn may_restore_topic(&self, who: Option<&Identity>, ask: &Ask) -> bool {
         use DraftCall::{Check, Describe, Publish};
-        let (Some(who), Ask::Draft { table, call }) = (who, ask) else { return false };
-        matches!(call, Check { replace: false } | Describe | Publish { replace: false, .. })
-            && final_name(table).strip_prefix(TOPIC_PREFIX).is_some_and(|topic| {
-                synod_kafka_server::may_restore(&self.users.borrow(), who, topic)
-            })
+        let (Ask::RoomToRestore { table, .. }
+        | Ask::Draft {
+            table,
+            call: Check { replace: false } | Describe | Publish { replace: false, .. },
+        }) = ask
+        else {
+            return false;
+        };
+        who.zip(final_name(table).strip_prefix(TOPIC_PREFIX)).is_some_and(|(who, topic)| {
+            synod_kafka_server::may_restore(&self.users.borrow(), who, topic)
+        })
     }
 
     /// Requires the rights that each step would need by itself. The inner error is an invalid transaction.
