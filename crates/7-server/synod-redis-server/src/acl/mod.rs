@@ -46,10 +46,8 @@ pub(super) async fn run(
     names.extend((!known.enabled).then(|| DEFAULT_USER.to_owned()));
     match command {
         "users" => Ok(Reply::array(names)),
-        "list" => {
-            Ok(Reply::array(names.iter().filter_map(|name| Some(shown(known, name)?.line(name)))))
-        }
-        "getuser" => Ok(shown(known, args.text()?).map(fields).into()),
+        "list" => Ok(Reply::array(names.iter().filter_map(|name| line(known, name)))),
+        "getuser" => Ok(fields(known, args.text()?).into()),
         "setuser" => SetUser { server, who, known, name: args.text()?, rules: args.0 }.run().await,
         "deluser" => delete(server, who, known, args).await,
         "dryrun" => dry_run(known, db, args),
@@ -106,17 +104,29 @@ fn shown(known: &AuthSnapshot, name: &str) -> Option<User> {
     let roles = known.users.get(name).into_iter().flat_map(|user| &user.roles);
     let mut user = load(known, name, &permissions::granted(known, roles))?;
     user.hashes.retain(|hash| hash != CLUSTER_PASSWORD);
+    if team::of_user(known, name).is_some() && own_role(known, name).is_empty() {
+        user.root = Selector::unrestricted();
+    }
     Some(user)
 }
 
-fn fields(user: User) -> Reply {
+fn line(known: &AuthSnapshot, name: &str) -> Option<Vec<u8>> {
+    let mut parts = vec![shown(known, name)?.line(name)];
+    parts.extend(team::label(known, name).map(String::into_bytes));
+    Some(parts.join(&b' '))
+}
+
+fn fields(known: &AuthSnapshot, name: &str) -> Option<Reply> {
+    let user = shown(known, name)?;
+    let flags = user.flags().into_iter().map(Reply::from);
+    let flags = flags.chain(team::label(known, name).map(Reply::from));
     let of =
         |selector: &Selector| selector.fields().map(|(name, rules)| (name, Reply::from(rules)));
-    let mut all = vec![("flags", Reply::Set(user.flags().into_iter().map(Reply::from).collect()))];
+    let mut all = vec![("flags", Reply::Set(flags.collect()))];
     all.push(("passwords", Reply::array(user.hashes)));
     all.extend(of(&user.root));
     all.push(("selectors", Reply::array(user.selectors.iter().map(|own| Reply::fields(of(own))))));
-    Reply::fields(all)
+    Some(Reply::fields(all))
 }
 
 fn dry_run(known: &AuthSnapshot, db: u32, mut args: Args<'_>) -> Answer {

@@ -28,4 +28,10 @@ pub(crate) fn former<'a>(known: &'a AuthSnapshot, name: &str) -> Option<&'a str>
     marked.find(|team| of_user(known, name) != Some(team))
 }
 
+/// The word with which `ACL LIST` and `ACL GETUSER` say that a user's rules are for a team's Redis. It is no
+/// valid rule, so every server refuses a copy of the user, which would apply to that server's keys.
+pub(super) fn label(known: &AuthSnapshot, name: &str) -> Option<String> {
+    former(known, name).or_else(|| of_user(known, name)).map(|team| format!("team={team}"))
+}
+
 const MARKER_PREFIX: &str = "synod/redis-team/";

@@ -107,6 +107,18 @@ impl Connection {
         self.reply()
     }
 
+    /// The team whose Redis the login has selected. Synod always answers `HELLO`, so a server that refuses it
+    /// has no teams.
+    pub fn team(&mut self) -> Result<Option<String>, Failure> {
+        let Reply::Array(fields) = self.call(&["HELLO"])? else { return Ok(None) };
+        Ok(fields.chunks(2).find_map(|field| match field {
+            [Reply::Bulk(name), Reply::Bulk(team)] if name == "team" => {
+                Some(String::from_utf8_lossy(team).into_owned())
+            }
+            _ => None,
+        }))
+    }
+
     /// One to `most` bytes as they come: a snapshot is not framed as replies are.
     pub fn raw(&mut self, most: usize) -> Result<BytesMut, Failure> {
         while self.unread.is_empty() {

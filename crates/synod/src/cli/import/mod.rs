@@ -107,7 +107,9 @@ impl Redis {
         };
         let access = Access { tls: self.source_tls.read()?, credentials: None };
         let from = Address::parse("source", url, access, self.timeout)?;
-        if from.host_and_port == to.host_and_port {
+        if from.host_and_port == to.host_and_port
+            && Connection::open(&from)?.team()? == Connection::open(&to)?.team()?
+        {
             return Err(Failure::WrongUse(format!(
                 "{from} is also the target; specify a different target with --to"
             )));

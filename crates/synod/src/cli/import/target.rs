@@ -95,10 +95,10 @@ impl Target {
             Record::Piece(mut piece) => {
                 let written = self.piece(&mut piece);
                 let is_over = piece.is_last || written.is_err();
-                self.note(&piece.key.name, written)?;
-                if is_over {
-                    self.remove_temporary()?;
-                }
+                let noted = self.note(&piece.key.name, written);
+                // A target that is full refuses the piece, but can still delete.
+                let removed = if is_over { self.remove_temporary() } else { Ok(()) };
+                noted.and(removed)?;
             }
         }
         Ok(())

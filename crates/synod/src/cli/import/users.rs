@@ -1,5 +1,7 @@
 //! Copies users with their password hashes, from an ACL file or a server. Each replaces the target's user of
 //! that name.
+//!
+//! The rules of a team's user are for that team's Redis, so such a user is neither copied nor replaced.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -9,12 +11,38 @@ use bytes::Bytes;
 use synod_resp::Reply;
 use synod_resp::acl::User;
 
-use super::{Connection, Failure, shown};
+use super::{Connection, Failure, Outcome, shown};
+
+/// A user's name and rules.
+type Line = (String, Vec<Bytes>);
 
 /// Copies all users of a server, and returns how many.
 pub fn copy(from: &mut Connection, to: &mut Connection) -> Result<u64, Failure> {
-    let reply = from.call(&["ACL", "LIST"])?;
-    let Reply::Array(lines) = &reply else { return Err(from.unexpected("ACL LIST", &reply)) };
+    write(list(from)?, to)
+}
+
+/// Fails if [`copy`] could not read the users, or would replace a team's. It changes nothing.
+pub fn check(from: &mut Connection, to: &mut Connection) -> Outcome {
+    protect_teams(&list(from)?, to)
+}
+
+/// The names of the users whose rules are for a team's Redis. It is empty for a login that may not list
+/// users, which Synod does not allow to change them either.
+pub fn of_teams(server: &mut Connection) -> Result<Vec<String>, Failure> {
+    let users = match server.call(&["ACL", "LIST"])? {
+        Reply::Error(why) if why.starts_with(b"NOPERM") => Vec::new(),
+        reply => parse_list(server, &reply)?,
+    };
+    Ok(users.into_iter().filter(|(_, rules)| has_team(rules)).map(|(name, _)| name).collect())
+}
+
+fn list(server: &mut Connection) -> Result<Vec<Line>, Failure> {
+    let reply = server.call(&["ACL", "LIST"])?;
+    parse_list(server, &reply)
+}
+
+fn parse_list(from: &Connection, reply: &Reply) -> Result<Vec<Line>, Failure> {
+    let Reply::Array(lines) = reply else { return Err(from.unexpected("ACL LIST", reply)) };
     let mut users = Vec::new();
     for line in lines {
         let Reply::Bulk(line) = line else { return Err(from.unexpected("ACL LIST", line)) };
@@ -23,10 +51,10 @@ pub fn copy(from: &mut Connection, to: &mut Connection) -> Result<u64, Failure> 
                 .map_err(|why| from.failure(format!("listed an invalid user: {why}")))?,
         );
     }
-    write(users, to)
+    Ok(users)
 }
 
-/// The same for a file, or `-`. Nothing is written unless all its lines are valid.
+/// Like [`copy`], for a file or `-`. Nothing is written unless all its lines are valid.
 pub fn copy_file(path: &Path, to: &mut Connection) -> Result<u64, Failure> {
     // The path is not shown, because it may be a mistyped URL with a password.
     let refuse = |why: String| Failure::Failed(format!("cannot import the ACL file: {why}"));
@@ -38,14 +66,17 @@ pub fn copy_file(path: &Path, to: &mut Connection) -> Result<u64, Failure> {
     if read.map_err(|error| refuse(error.to_string()))? as u64 == MAX_FILE_BYTES {
         return Err(refuse(format!("it must be smaller than {MAX_FILE_BYTES} bytes")));
     }
-    let mut users: Vec<(String, Vec<Bytes>)> = Vec::new();
+    let mut users: Vec<Line> = Vec::new();
     for (index, line) in text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).enumerate() {
         if line.is_empty() || line.starts_with(b"#") {
             continue;
         }
         let invalid =
             |why: String| refuse(format!("line {}: {}", index + 1, shown(why.as_bytes())));
-        let user = User::from_line(line).and_then(|_| User::split_line(line)).map_err(invalid)?;
+        let user = User::split_line(line).map_err(invalid)?;
+        if !has_team(&user.1) {
+            User::from_line(line).map_err(invalid)?;
+        }
         if users.iter().any(|other| other.0 == user.0) {
             return Err(invalid(format!("the user {} is defined twice", user.0)));
         }
@@ -54,7 +85,26 @@ pub fn copy_file(path: &Path, to: &mut Connection) -> Result<u64, Failure> {
     write(users, to)
 }
 
-fn write(mut users: Vec<(String, Vec<Bytes>)>, to: &mut Connection) -> Result<u64, Failure> {
+fn has_team(rules: &[Bytes]) -> bool {
+    rules.iter().any(|rule| rule.starts_with(b"team="))
+}
+
+/// A user who replaced a team's would get that team's keys, and lock its applications out.
+fn protect_teams(users: &[Line], to: &mut Connection) -> Outcome {
+    let mut taken = of_teams(to)?;
+    taken.retain(|member| users.iter().any(|(name, rules)| name == member && !has_team(rules)));
+    if taken.is_empty() {
+        return Ok(());
+    }
+    Err(to.failure(format!(
+        "has users of teams that the copy would replace: {}; no user was copied, so rename them \
+         in the source and try again",
+        shown(taken.join(", ").as_bytes())
+    )))
+}
+
+fn write(mut users: Vec<Line>, to: &mut Connection) -> Result<u64, Failure> {
+    protect_teams(&users, to)?;
     // The connection's own user may lose the right to go on.
     let own = to.call(&["ACL", "WHOAMI"])?;
     if let Some(at) = users.iter().position(|user| Reply::bulk(&user.0) == own) {
@@ -66,7 +116,10 @@ fn write(mut users: Vec<(String, Vec<Bytes>)>, to: &mut Connection) -> Result<u6
             |wanted: &str| rules.iter().any(|rule| rule.eq_ignore_ascii_case(wanted.as_bytes()));
         let has_password = rules.iter().any(|rule| matches!(rule.first(), Some(b'#' | b'>')));
         let label = shown(name.as_bytes());
-        if name == "default" && has("on") && has("nopass") && !is_open(to)? {
+        if has_team(&rules) {
+            eprintln!("note: the user {label} has rules for a team's Redis, and is not copied");
+            continue;
+        } else if name == "default" && has("on") && has("nopass") && !is_open(to)? {
             eprintln!(
                 "note: the user default has no password, and is not copied to a target that needs one"
             );

@@ -91,6 +91,41 @@ fn a_new_leader_does_not_empty_redis_and_the_finish_disconnects_waiting_clients(
 }
 
 #[test]
+fn another_cluster_with_equal_keys_cannot_finish_the_move() {
+    let Some(source) = redis("--min-replicas-to-write 1000000") else { return };
+    let (moving, other) = (move_with(&source, 1), move_with(&source, 1));
+    for cluster in [&moving, &other] {
+        talk(&mut cluster.nodes.client(0), "SET visits 1 -> OK");
+    }
+    let copier = moving.start("back");
+    other.run("verify", 1, "another cluster");
+    other.run("finish --stop-writes --max-pause 20s", 1, "another cluster");
+    talk(&mut source.client(), "INCR visits -> NOREPLICAS");
+    for cluster in [&moving, &other] {
+        talk(&mut cluster.nodes.client(0), "INCR visits -> 2");
+    }
+    moving.finish(copier);
+    talk(&mut source.client(), "INCR visits -> 3");
+}
+
+#[test]
+fn a_linked_site_is_told_to_remove_its_links_before_the_finish() {
+    let Some(source) = redis("--min-replicas-to-write 1000000") else { return };
+    let (moving, tokyo) = (move_with(&source, 1), Nodes::start(1));
+    let sites = |nodes: &Nodes, words: &[&str]| {
+        succeed(&[&["sites"], words, &["--endpoints", &nodes.endpoints()]].concat())
+    };
+    sites(&moving.nodes, &["init", "paris", "--prefix", "c:"]);
+    sites(&tokyo, &["init", "tokyo", "--prefix", "c:"]);
+    sites(&moving.nodes, &["link", &tokyo.nodes[0].client()]);
+    let copier = moving.start("back");
+    assert!(copier.stderr().contains("synod sites remove"));
+    moving.run("finish --stop-writes", 1, "`synod sites remove` before you finish");
+    sites(&moving.nodes, &["remove", "tokyo"]);
+    moving.finish(copier);
+}
+
+#[test]
 fn a_copier_stops_writing_when_the_operator_resets_the_fence() {
     let Some(source) = redis("--min-replicas-to-write 1000000") else { return };
     let (moving, mut old) = (move_with(&source, 1), source.client());

@@ -3,6 +3,7 @@
 mod backups;
 mod isolation;
 mod logins;
+mod moves;
 mod programs;
 
 use std::io::Write;

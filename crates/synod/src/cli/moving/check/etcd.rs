@@ -4,8 +4,9 @@ use std::ops::ControlFlow;
 
 use serde_json::Value;
 use synod::kv::Event;
-use synod_base::Revision;
 use synod_base::limits::{LARGEST_REQUEST_BYTES, MAX_REQUEST_BYTES};
+use synod_base::{Revision, teams};
+use synod_state::auth::AuthCommand;
 use synod_state::kv::follow::UNMOVABLE_PREFIX;
 
 use super::{INDEX_KEY_BYTES, MAX_RESPONSE_BYTES, Report, TIMEOUT};
@@ -54,8 +55,9 @@ async fn check_data(etcd: &Etcd, report: &mut Report) -> Result<(), EtcdError> {
         report.note("etcd requires a login, so enable authentication in Synod before the move", "");
     }
     let snapshot = etcd.snapshot().await?;
-    if let Err(error) = snapshot.users() {
-        report.lacks("users or roles", &error.to_string());
+    match snapshot.users() {
+        Ok((_, commands)) => check_roles(&commands, report),
+        Err(error) => report.lacks("users or roles", &error.to_string()),
     }
     let (mut versions, mut name_bytes, mut deletions) = (0, 0, 0);
     let scan = snapshot.events(&mut |_, Event { kv, .. }| {
@@ -79,6 +81,18 @@ async fn check_data(etcd: &Etcd, report: &mut Report) -> Result<(), EtcdError> {
         [keys, versions, snapshot.leases.len() as u64].map(output::count);
     report.source = format!("etcd with {keys} keys, {versions} versions and {leases} leases");
     Ok(())
+}
+
+/// An etcd that was restored from Synod's snapshot has the roles of its teams.
+fn check_roles(commands: &[AuthCommand], report: &mut Report) {
+    for command in commands {
+        if let AuthCommand::RoleGrantPermission { role, permission } = command
+            && let Some(team) = role.strip_prefix(teams::ROLE_PREFIX)
+            && permission.range.key == teams::member_key(team)
+        {
+            report.note("teams do not move, so first delete these roles and their users", role);
+        }
+    }
 }
 
 fn check_calls(metrics: &str, report: &mut Report) {

@@ -21,11 +21,11 @@ use super::fence::{Fence, Mode};
 use super::finish::require_moved_back;
 use super::heartbeat::with_heartbeat;
 use super::record_file::RecordFile;
-use super::synod_port::{Synod, final_reply};
+use super::synod_port::{LINKED, Synod, final_reply};
 use super::topology::Topology;
 use super::witness::{self, Witnesses};
 use super::{failed, message, report, warn};
-use crate::cli::import::ProgressMeter;
+use crate::cli::import::{ProgressMeter, users};
 use crate::cli::moving::Back;
 use crate::cli::output::{count, counted, duration};
 use crate::cli::{Failure, Outcome};
@@ -38,6 +38,14 @@ pub(in crate::cli::moving) fn back(command: &Back) -> Outcome {
         consent: Consent { other_data: command.replace, copy: command.discard_copy },
         round: 0,
     };
+    if way.synod.is_linked()? {
+        warn(LINKED);
+    }
+    if !way.synod.retry(users::of_teams)?.is_empty() {
+        warn(
+            "the keys and users of teams stay in Synod; copy a team's keys with `synod import redis`",
+        );
+    }
     let (mut claim, mut failed_copies) = (way.claim(true)?.or_else(|Refusal(why)| failed(why))?, 0);
     loop {
         let failure = match way.copy(claim) {
@@ -172,7 +180,7 @@ impl WayBack {
                 connection.send(&LIST_LIBRARIES);
                 final_reply(connection)
             })?)?;
-            session.destination.end_round(&libraries, &self.run, self.round + 1)?;
+            session.destination.end_round(&libraries, &self.run, &session.epoch, self.round + 1)?;
             self.round += 1;
             if self.round == 1 || reported.elapsed() >= REPORT_INTERVAL {
                 report(format!("in sync: lag {} ms", began.elapsed().as_millis()));

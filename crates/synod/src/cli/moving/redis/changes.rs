@@ -81,6 +81,11 @@ impl Epoch {
         Epoch(cursor.split('.').filter_map(|part| Some(part.split_once('-')?.0.into())).collect())
     }
 
+    /// A short name that no other cluster or restored copy has, because leaders choose epochs at random.
+    pub fn label(&self) -> &str {
+        self.0.first().map_or("", String::as_str)
+    }
+
     /// Reads through a node that still has this epoch. After a reconnection, the node may have other data.
     pub fn read<T>(
         &self,

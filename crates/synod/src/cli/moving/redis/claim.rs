@@ -67,7 +67,7 @@ impl Claim {
         check_servers(synod, &masters)?;
         let mut fence = Fence::open(&masters)?;
         for (master, Server { connection, mode, .. }) in masters.iter().zip(fence.masters()) {
-            copier::announce(connection, run, 0)?;
+            copier::announce(connection, run, "", 0)?;
             for other in copier::clients(connection, &[])? {
                 if !may_take_over && other.run != run {
                     return Ok(Err(Refusal(TAKEN_OVER.into())));

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use synod_rdb::Piece;
 use synod_resp::{Reply, slot};
 
+use super::changes::Epoch;
 use super::dump::{self, Dump};
 use super::fence::{Fence, Mode, SETTING, Server};
 use super::heartbeat::{PING_INTERVAL, ping};
@@ -93,11 +94,17 @@ impl Destination {
     }
 
     /// Completes a round of changes, and shows its number to `finish`.
-    pub fn end_round(&mut self, libraries: &BTreeSet<Bytes>, run: &str, round: u64) -> Outcome {
+    pub fn end_round(
+        &mut self,
+        libraries: &BTreeSet<Bytes>,
+        run: &str,
+        epoch: &Epoch,
+        round: u64,
+    ) -> Outcome {
         self.shards.iter_mut().try_for_each(|shard| {
             shard.flush()?;
             shard.set_libraries(libraries)?;
-            copier::announce(&mut shard.server.connection, run, round)
+            copier::announce(&mut shard.server.connection, run, epoch.label(), round)
         })
     }
 

@@ -11,7 +11,7 @@ use super::fence::{Fence, Mode, SETTING, disconnect_waiting_clients};
 use super::heartbeat::keep_alive;
 use super::position::{Position, wait_for};
 use super::repair::{Repair, mark_as_changed};
-use super::synod_port::{Status, Synod};
+use super::synod_port::{LINKED, Status, Synod};
 use super::topology::{Master, Topology, write_count};
 use super::verify::{catch_up, report_differences, require_equal, without_offset};
 use super::{checked, failed, message, report, warn};
@@ -39,6 +39,10 @@ pub(in crate::cli::moving) fn finish(command: &Finish) -> Outcome {
         );
     }
     let (masters, max_pause) = (topology.masters()?, command.max_pause);
+    if command.copy_users && status.is_copy() {
+        let source = &mut Connection::open(&masters[0].address)?;
+        users::check(source, &mut Connection::open(synod.address())?)?;
+    }
     let copy = status.copy.clone();
     let mut switch = Switch { topology, masters, synod, max_pause, copy, repair: None };
     let mut is_back = status.is_frozen;
@@ -50,7 +54,9 @@ pub(in crate::cli::moving) fn finish(command: &Finish) -> Outcome {
         let mut fence = Fence::open(&switch.masters)?;
         // A copier fences Redis only when it has Synod's snapshot.
         if fence.had_mode(Mode::Receiving)
-            || (!is_back && command.stop_writes && Copier::find(&switch.masters)?.is_some())
+            || (!is_back
+                && command.stop_writes
+                && Copier::find(&switch.synod, &switch.masters)?.is_some())
         {
             if !command.stop_writes {
                 return failed("the way back needs --stop-writes");
@@ -180,9 +186,11 @@ impl Switch {
     }
 
     fn back(&mut self, mut fence: Fence, is_frozen: bool) -> Outcome {
-        let mut copier = Copier::find(&self.masters)?;
+        let mut copier = Copier::find(&self.synod, &self.masters)?;
         if copier.is_none() && !is_frozen {
             return failed(NOT_RUNNING);
+        } else if self.synod.is_linked()? {
+            return failed(LINKED);
         } else if is_frozen {
             // An interrupted run may have frozen only some partitions.
             self.synod.checked(&["SYNOD.MOVE", "FREEZE"])?;

@@ -10,7 +10,7 @@ use synod_resp::Reply;
 
 use super::position::Position;
 use super::topology::at;
-use super::{checked, entry, failed, in_parallel, items, key_count, message, text, warn};
+use super::{checked, entry, failed, field, in_parallel, items, key_count, message, text, warn};
 use crate::cli::Failure;
 use crate::cli::import::{Address, Connection};
 use crate::cli::moving::Target;
@@ -41,6 +41,8 @@ pub struct Status {
 
 pub const TOKEN: &str = "token";
 pub const INEXACT: &str = "inexact";
+pub const LINKED: &str =
+    "other sites write to Synod's keys; run `synod sites remove` before you finish the move";
 
 impl Status {
     pub fn is_copy(&self) -> bool {
@@ -161,6 +163,12 @@ impl Synod {
         let (is_frozen, is_inexact) = (frozen == "1", !inexact.is_empty());
         let positions = positions.collect();
         Ok(Status { state, source, copy, is_frozen, positions, token, is_inexact })
+    }
+
+    /// Whether other sites write to the keys, which Synod then refuses to freeze.
+    pub fn is_linked(&mut self) -> Result<bool, Failure> {
+        let info = text(&self.checked(&["INFO", "sites"])?);
+        Ok(!matches!(field(&info, "site_links"), "" | "0"))
     }
 
     pub fn keys(&mut self) -> Result<u64, Failure> {

@@ -27,7 +27,10 @@ pub(in crate::cli::moving) fn verify(command: &Verify) -> Outcome {
     let (masters, mut synod) = (topology.masters()?, Synod::connect(&command.target)?);
     let result = match synod.status()?.is_copy() {
         true => while_following(&mut synod, &masters)?,
-        false => without_offset(&mut synod, &masters, Copier::find(&masters)?.as_mut())?,
+        false => {
+            let mut copier = Copier::find(&synod, &masters)?;
+            without_offset(&mut synod, &masters, copier.as_mut())?
+        }
     };
     if command.json {
         let printed = print_json(&mut io::stdout(), &result);
