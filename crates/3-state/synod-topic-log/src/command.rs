@@ -52,6 +52,8 @@ pub enum Command {
     /// Lets all producers continue with any sequence number, because they may have written to another topic
     /// with this name meanwhile. It does nothing unless the topic is deleted. Since format 6.
     ForgetSequences,
+    /// Like `Deliver`, but a deleted topic takes it too. Since format 6.
+    DeliverToReplaced { ranges: Vec<SourceRange>, append: Append, producer_expiry_ms: i64 },
 }
 
 /// What a command returns, or 0.
@@ -126,10 +128,13 @@ impl Command {
         })
     }
 
-    /// Whether these bytes are a `Deliver`.
+    /// Whether these bytes are a `Deliver` or a `DeliverToReplaced`.
     #[must_use]
     pub fn is_delivery(encoded: &Bytes) -> bool {
-        matches!(Command::from_bytes(encoded.clone()), Ok(Command::Deliver { .. }))
+        matches!(
+            Command::from_bytes(encoded.clone()),
+            Ok(Command::Deliver { .. } | Command::DeliverToReplaced { .. })
+        )
     }
 
     /// Whether a full disk refuses it. Transactions must still end, and retention must still run.
@@ -141,6 +146,7 @@ impl Command {
                 | Command::AppendV2 { .. }
                 | Command::AddRewritten { .. }
                 | Command::Deliver { .. }
+                | Command::DeliverToReplaced { .. }
         )
     }
 }
@@ -153,6 +159,7 @@ wire!(enum Command {
     10 => AppendV2 { append, producer_expiry_ms }, 11 => ForgetAborted(offset),
     20 => Deliver { ranges, append, producer_expiry_ms },
     50 => Mark(mark), 51 => ForgetSequences,
+    52 => DeliverToReplaced { ranges, append, producer_expiry_ms },
 });
 wire!(struct Append { now_ms, segment_bytes, segment_ms, follows_first_batch, batch });
 wire!(struct CleanerState { clean_offset, tombstone_offset, tombstone_ms, has_tombstones });

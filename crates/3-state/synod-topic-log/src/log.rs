@@ -116,14 +116,20 @@ impl Log {
             Command::ForgetSequences if self.is_deleted() => self.producers.forget_sequences(),
             Command::ForgetSequences => {}
             // Transactions still end, so that an undeleted topic has the records of those that committed.
-            _ if self.is_deleted() && !matches!(command, Command::EndTxn { .. }) => {
+            _ if self.is_deleted()
+                && !matches!(
+                    command,
+                    Command::EndTxn { .. } | Command::DeliverToReplaced { .. }
+                ) =>
+            {
                 return Ok(Err(DELETED));
             }
             Command::Append(append) => return Ok(self.append(&append, PRODUCER_EXPIRY_MS, false)),
             Command::AppendV2 { append, producer_expiry_ms } => {
                 return Ok(self.append(&append, producer_expiry_ms, true));
             }
-            Command::Deliver { ranges, append, producer_expiry_ms } => {
+            Command::Deliver { ranges, append, producer_expiry_ms }
+            | Command::DeliverToReplaced { ranges, append, producer_expiry_ms } => {
                 if !self.cursors.are_new(&ranges) {
                     return Ok(Err(ErrorCode::DUPLICATE_SEQUENCE_NUMBER));
                 }
@@ -382,13 +388,14 @@ impl Log {
     #[must_use]
     pub fn query(&self, query: Query) -> Bytes {
         match query {
+            // A replaced topic still takes deliveries.
+            Query::Cursor(source) => Ok::<_, ErrorCode>(self.cursors.get(source)).to_bytes(),
             _ if self.is_deleted() => Err::<bool, _>(DELETED).to_bytes(),
             Query::Fetch(fetch) => self.reader.fetch(fetch).to_bytes(),
             Query::ListOffset { timestamp, read_committed } => {
                 self.reader.list_offset(timestamp, read_committed).to_bytes()
             }
             Query::OldestTxn => Ok::<_, ErrorCode>(self.producers.oldest_txn()).to_bytes(),
-            Query::Cursor(source) => Ok::<_, ErrorCode>(self.cursors.get(source)).to_bytes(),
             Query::Producers => self.producers.describe().to_bytes(),
             Query::OpenTxn(id) => Ok::<_, ErrorCode>(self.producers.open_txn(id)).to_bytes(),
         }

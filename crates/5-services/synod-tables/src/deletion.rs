@@ -60,7 +60,7 @@ pub(crate) struct Deletion {
     pub deleted_ms: u64,
     /// The transaction markers that a topic's partitions have missed, in order. An undelete writes them.
     pub missed: Vec<(GroupId, Bytes)>,
-    config: Option<TopicConfig>,
+    pub config: Option<TopicConfig>,
     /// Versions before 0.5.0 deleted a quota with its table. Now it stays with the name.
     quota: Option<u64>,
     assignments: Option<ManualAssignments>,

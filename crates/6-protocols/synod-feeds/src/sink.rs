@@ -32,12 +32,12 @@ impl Sink {
         }
     }
 
-    /// It discards the messages for a topic or feed that has been deleted.
+    /// It discards the messages for a topic or feed that has been deleted. A replaced topic still gets them.
     pub async fn deliver(&mut self, relay: &Relay, batches: Batches) -> Result<(), DeliveryError> {
         let now_ms = relay.now_ms().await?;
         match self {
             Sink::Topic { id, name } => {
-                if !relay.broker.deliver(*id, &records(batches, now_ms)).await? {
+                if !relay.broker.deliver(*id, name, &records(batches, now_ms)).await? {
                     tracing::warn!(
                         "discarded undelivered records, because topic {name} was deleted"
                     );
@@ -78,8 +78,8 @@ impl Relay {
     ) -> Result<(), DeliveryError> {
         let table = format!("{TOPIC_PREFIX}{}", feed.settings.topic);
         self.router.check_quota(&table, all.size_bytes() as u64).await?;
-        // A topic can be deleted only after its feeds.
-        self.broker.deliver(feed.topic_id, all).await?;
+        // A topic can be deleted or replaced only after its feeds.
+        self.broker.deliver(feed.topic_id, &feed.settings.topic, all).await?;
         Ok(())
     }
 }

@@ -1,6 +1,7 @@
 //! Appends the records of outboxes and feeds to a topic, each once.
 //!
-//! They belong to committed writes, so none of the topic's limits refuses them here.
+//! They belong to committed writes, so none of the topic's limits refuses them here. A record goes to the
+//! topic with its ID even if that was replaced, because only that topic's cursors know whether it is new.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,6 +29,13 @@ struct Sequenced {
     origins: Vec<(u64, SourcePosition)>,
 }
 
+/// The topic that gets a delivery.
+#[derive(Clone, Copy)]
+struct Recipient<'a> {
+    topic: &'a Topic,
+    is_replaced: bool,
+}
+
 impl Delivery {
     /// A repeated delivery must give each position the same partition.
     pub fn push(&mut self, partition: u32, source: u64, position: SourcePosition, record: Record) {
@@ -49,16 +57,33 @@ impl Broker {
         (self.options.node, self.options.readers.outboxes())
     }
 
-    /// Returns false if the topic has been deleted. It is safe to repeat, also with more or fewer records.
-    pub async fn deliver(&self, topic: GroupId, delivery: &Delivery) -> Result<bool, KafkaError> {
-        let (id, mut topics) = (TopicId(topic.0), self.topics.cached());
-        if !topics.by_id.contains_key(&id) {
+    /// Returns false if the topic has been deleted, unless it is kept as a replaced one. It is safe to
+    /// repeat, also with more or fewer records.
+    pub async fn deliver(
+        &self,
+        id: GroupId,
+        name: &str,
+        delivery: &Delivery,
+    ) -> Result<bool, KafkaError> {
+        let (topic_id, mut topics) = (TopicId(id.0), self.topics.cached());
+        if !topics.by_id.contains_key(&topic_id) {
             topics = self.topics.latest().await.ok_or(ErrorCode::LEADER_NOT_AVAILABLE)?;
         }
-        let Some(topic) = topics.by_id.get(&id) else { return Ok(false) };
+        let replaced;
+        let recipient = match topics.by_id.get(&topic_id) {
+            Some(topic) => Recipient { topic, is_replaced: false },
+            None => {
+                let found = Box::pin(self.router.replaced_topic(id)).await;
+                let found = found
+                    .map_err(|error| ErrorCode::LEADER_NOT_AVAILABLE.because(error.to_string()))?;
+                let Some((table, config)) = found else { return Ok(false) };
+                replaced = topics.new_topic(name, table, &config);
+                Recipient { topic: &replaced, is_replaced: true }
+            }
+        };
         let parts = Vec::from_iter(&delivery.0);
         let results =
-            for_all(&parts, |(index, all)| Box::pin(self.deliver_to(topic, **index, all)));
+            for_all(&parts, |(index, all)| Box::pin(self.deliver_to(recipient, **index, all)));
         for ((index, _), result) in parts.iter().zip(results.await) {
             if let Err(code) = result {
                 self.topics.latest().await;
@@ -70,9 +95,7 @@ impl Broker {
                     }
                     _ => "has no leader or is overloaded",
                 };
-                return Err(
-                    code.because(format!("partition {index} of topic {} {why}", topic.name))
-                );
+                return Err(code.because(format!("partition {index} of topic {name} {why}")));
             }
         }
         Ok(true)
@@ -80,13 +103,14 @@ impl Broker {
 
     async fn deliver_to(
         &self,
-        topic: &Topic,
+        recipient @ Recipient { topic, is_replaced }: Recipient<'_>,
         index: u32,
         all: &Sequenced,
     ) -> Result<(), ErrorCode> {
         let group = topic.group(index as i32)?;
-        self.append_new(topic, group, all).await?;
-        if topic.policy.min_in_sync_replicas <= 1 {
+        self.append_new(recipient, group, all).await?;
+        // A replaced topic does not wait for more than a majority, because nobody can change its configs.
+        if is_replaced || topic.policy.min_in_sync_replicas <= 1 {
             return Ok(());
         }
         let placement = self.placement.recent(&[group].into(), MAX_PLACEMENT_AGE).await;
@@ -100,11 +124,11 @@ impl Broker {
     /// Skips the records that an earlier attempt has appended.
     async fn append_new(
         &self,
-        topic: &Topic,
+        recipient @ Recipient { topic, .. }: Recipient<'_>,
         group: GroupId,
         all: &Sequenced,
     ) -> Result<(), ErrorCode> {
-        match self.append_sequenced(topic, group, all).await {
+        match self.append_sequenced(recipient, group, all).await {
             Err(ErrorCode::DUPLICATE_SEQUENCE_NUMBER) => {}
             result => return result,
         }
@@ -120,12 +144,12 @@ impl Broker {
                 rest.origins.push((source, position));
             }
         }
-        self.append_sequenced(topic, group, &rest).await
+        self.append_sequenced(recipient, group, &rest).await
     }
 
     async fn append_sequenced(
         &self,
-        topic: &Topic,
+        Recipient { topic, is_replaced }: Recipient<'_>,
         group: GroupId,
         Sequenced { records, origins }: &Sequenced,
     ) -> Result<(), ErrorCode> {
@@ -147,16 +171,13 @@ impl Broker {
                 batch = parsed.with_timestamp(now_ms, true);
             }
             let (segment_bytes, segment_ms) = (policy.segment_bytes, policy.roll_ms(group));
-            let command = Command::Deliver {
-                ranges: ranges_of(&origins[start..end]),
-                append: Append {
-                    now_ms,
-                    segment_bytes,
-                    segment_ms,
-                    follows_first_batch: false,
-                    batch,
-                },
-                producer_expiry_ms: policy.producer_expiry_ms,
+            let append =
+                Append { now_ms, segment_bytes, segment_ms, follows_first_batch: false, batch };
+            let (ranges, producer_expiry_ms) =
+                (ranges_of(&origins[start..end]), policy.producer_expiry_ms);
+            let command = match is_replaced {
+                true => Command::DeliverToReplaced { ranges, append, producer_expiry_ms },
+                false => Command::Deliver { ranges, append, producer_expiry_ms },
             };
             self.write(topic, group, command).await?;
             start = end;

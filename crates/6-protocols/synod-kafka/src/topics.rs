@@ -9,8 +9,8 @@ use futures_util::future::BoxFuture;
 use synod_base::{GroupId, NodeId, Revision, lock};
 use synod_kafka_wire::{ErrorCode, topic_id};
 use synod_tables::{
-    Assignment, COORDINATOR_TABLE, Partition, Router, StoredConfigs, TOPIC_PREFIX, TopicCatalog,
-    TopicChanges, TopicConfig, TopicLayout,
+    Assignment, COORDINATOR_TABLE, Partition, Router, StoredConfigs, TOPIC_PREFIX, Table,
+    TopicCatalog, TopicChanges, TopicConfig, TopicLayout,
 };
 use synod_topic_coordinator::{PartitionId, TopicId};
 use tokio::time::timeout;
@@ -91,33 +91,35 @@ impl Topics {
             topics.quotas =
                 configs.get(Quotas::RECORD).map(Quotas::decode).unwrap_or_default().into();
         }
-        let max_lag_ms = topics.settings.number("replica.lag.time.max.ms") as u64;
-        for (mut table, config) in tables {
-            let first = table.partitions[0].group;
+        for (table, config) in tables {
             let Some(name) = table.topic_name().map(String::from) else {
-                topics.coordinator = Some(first);
+                topics.coordinator = Some(table.id());
                 continue;
             };
-            let assignments = topics.layout.assignments(&table);
-            table.partitions.truncate(table.started_count());
-            let needs_new_copies = topics.settings.needs_new_copies(&config);
-            let (uuid, config) = (topic_uuid::of(TopicId(first.0), &config), own_config(&config));
-            let topic = Arc::new(Topic {
-                id: TopicId(first.0),
-                uuid,
-                name: name.clone(),
-                table: table.name,
-                partitions: table.partitions,
-                assignments,
-                max_lag_ms,
-                policy: Policy::new(&config, &topics.settings),
-                config,
-                needs_new_copies,
-            });
+            let topic = Arc::new(topics.new_topic(&name, table, &config));
             topics.by_id.insert(topic.id, topic.clone());
             topics.by_name.insert(name.into(), topic);
         }
         topics
+    }
+
+    /// Applies the cluster's settings to a table and its stored config. It does not add the topic.
+    pub fn new_topic(&self, name: &str, mut table: Table, stored: &TopicConfig) -> Topic {
+        let (id, assignments) = (TopicId(table.id().0), self.layout.assignments(&table));
+        table.partitions.truncate(table.started_count());
+        let config = own_config(stored);
+        Topic {
+            id,
+            uuid: topic_uuid::of(id, stored),
+            name: name.into(),
+            table: table.name,
+            partitions: table.partitions,
+            assignments,
+            max_lag_ms: self.settings.number("replica.lag.time.max.ms") as u64,
+            policy: Policy::new(&config, &self.settings),
+            config,
+            needs_new_copies: self.settings.needs_new_copies(stored),
+        }
     }
 
     /// The groups of all topics.

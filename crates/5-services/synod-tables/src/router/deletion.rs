@@ -12,15 +12,15 @@ use synod_request::groups::{DeletionMark, FORGET_SEQUENCES_COMMAND, LeaderCall};
 use synod_request::rows::Command;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::Router;
 use super::feeds::check_unused;
 use super::lifecycle::MAX_CONCURRENT_ASSIGNMENTS;
 use super::records::{Records, Scope, TABLES_PER_EDIT};
 use super::transaction::ClosedTable;
+use super::{Router, TopicConfig};
 use crate::catalog::Catalog;
 use crate::deletion::{DeletedTable, MayPurge, TOO_MANY, deleted_name};
 use crate::error::{TableError, ensure};
-use crate::table::{Table, original_name};
+use crate::table::{TOPIC_PREFIX, Table, original_name};
 use crate::team::owner_of_table;
 
 type Result<T> = std::result::Result<T, TableError>;
@@ -253,7 +253,12 @@ impl Router {
             }
             self.mark(name).await
         });
-        let why = match marked.await {
+        let marked = marked.await;
+        if name.starts_with(TOPIC_PREFIX) {
+            // Otherwise a transaction that begins after the response could publish to the replaced topic.
+            Box::pin(self.wait_for_topic_caches()).await;
+        }
+        let why = match marked {
             Ok(Ok(())) => return Ok(()),
             Ok(Err(TableError::Unavailable(why))) => why,
             Ok(Err(error)) => error.to_string(),
@@ -413,6 +418,23 @@ impl Router {
             Ok(())
         });
         recorded.await
+    }
+
+    /// For a topic that no longer serves: returns it with its config if it was replaced, and so must still
+    /// get the records of committed transactions. `None` if it was purged, or deleted in another way.
+    pub async fn replaced_topic(&self, id: GroupId) -> Result<Option<(Table, TopicConfig)>> {
+        let Records { catalog, mut deletions, replaced, .. } = self.read_tables_of(&[id]).await?;
+        let Some(table) = catalog.tables.into_iter().find(|table| table.id() == id) else {
+            return Ok(None);
+        };
+        if !table.is_deleted() {
+            return Err(TableError::Unavailable("the topic was undeleted meanwhile".into()));
+        } else if !replaced.contains(&id) {
+            return Ok(None);
+        }
+        self.require_format(FormatVersion::V6, "the delivery to a replaced topic").await?;
+        let config = deletions.remove(&table.name).and_then(|deletion| deletion.config);
+        Ok(Some((table, config.unwrap_or_default())))
     }
 
     pub(crate) async fn now_ms(&self) -> Result<u64> {
