@@ -10,7 +10,9 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use synod_base::readable::counted;
 use synod_client::system_time_ms;
-use synod_files::objects::property::{ACL, LIFECYCLE, OWNERSHIP, POLICY, PUBLIC_ACCESS_BLOCK};
+use synod_files::objects::property::{
+    ACL, LIFECYCLE, OWNERSHIP, POLICY, PUBLIC_ACCESS_BLOCK, TAGS,
+};
 use synod_files::objects::{
     Attributes, Bucket, Draft, Expect, MAX_DRAFT_FILES, Objects, Part, Properties, Publication,
 };
@@ -56,7 +58,11 @@ pub fn restore_directory(copy: &PartCopy<'_>, names: Names<'_>) -> Outcome {
     })?;
     let mut out = std::io::stdout();
     writeln!(out, "restored {} to /{target}", counted(count, "file"))?;
-    Ok(kept_in.iter().try_for_each(|kept| writeln!(out, "the replaced files are in /{kept}"))?)
+    if let Some(kept) = kept_in {
+        writeln!(out, "the replaced files are in /{kept}")?;
+        writeln!(out, "any of them that has a public ACL is still public there")?;
+    }
+    Ok(())
 }
 
 /// Returns the directory with the replaced files, if there were any.
@@ -72,8 +78,7 @@ async fn copy_through_draft(
     let published = async {
         files.put(&draft.anchor(), "").await?;
         copy_files(files, directory, [source, target], &draft.prefix()).await?;
-        let mut buckets = buckets_to_copy(&files.objects(), directory, [source, target]).await?;
-        buckets.retain(|bucket| bucket.created_ms > 0 || !bucket.properties.is_empty());
+        let buckets = prepare_buckets(&files.objects(), directory, [source, target]).await?;
         let (draft, kept) = (draft.clone(), replace.then(|| keep_as.clone()));
         let publication = Publication { draft, file_count: count as u64, keep_as: kept, buckets };
         files.objects().publish(publication).await.map_err(|error| match error {
@@ -99,7 +104,7 @@ async fn copy_through_draft(
 }
 
 async fn copy_directly(files: &Files, directory: &ExtractedDirectory, names: [&str; 2]) -> Outcome {
-    let buckets = buckets_to_copy(&files.objects(), directory, names).await?;
+    let buckets = prepare_buckets(&files.objects(), directory, names).await?;
     copy_files(files, directory, names, names[1]).await?;
     copy_buckets(&files.objects(), buckets).await
 }
@@ -177,30 +182,63 @@ async fn copy_files(
     Ok(())
 }
 
-/// The buckets whose copies are buckets too, with their new names.
-///
-/// Only a lost bucket gets its public access and rules back. Others may have dropped them on purpose.
-async fn buckets_to_copy(
+/// Returns the buckets in the target, with their new names and the properties that they get. If the target
+/// lies in a lost bucket, it creates that one now, so that no file is there before the bucket's protections.
+async fn prepare_buckets(
     objects: &Objects,
     directory: &ExtractedDirectory,
     [source, target]: [&str; 2],
 ) -> Result<Vec<Bucket>, Failure> {
     let mut all = Vec::new();
-    for mut bucket in directory.buckets()? {
-        let prefix = directory_prefix(&bucket.name).replacen(source, target, 1);
-        let Some((name, "")) = prefix.split_once('/') else { continue };
-        let is_lost = name == bucket.name
-            && matches!(objects.bucket(name).await, Err(FileError::NoBucket(_)));
-        let ownership = (!is_enforced(&bucket.properties)).then_some((OWNERSHIP, "ownership"));
-        for (key, what) in SETTINGS.into_iter().chain(ownership) {
-            let is_wanted = is_lost && !is_ignored(key, &bucket.properties);
-            if !is_wanted && bucket.properties.remove(key).is_some() {
+    for bucket in directory.buckets()? {
+        // Such a directory of plain files needs no record.
+        if bucket.created_ms == 0 && bucket.properties.is_empty() {
+            continue;
+        }
+        let prefix = directory_prefix(&bucket.name);
+        let below_source = prefix.strip_prefix(source);
+        let new_prefix = format!("{target}{}", below_source.unwrap_or_default());
+        let Some((name, below_bucket)) = new_prefix.split_once('/') else { continue };
+        let is_whole = below_source.is_some() && below_bucket.is_empty();
+        let current = match objects.bucket(name).await {
+            Err(FileError::NoBucket(_)) => None,
+            found => Some(found?.properties),
+        };
+        let has_old_name = name == bucket.name;
+        if !is_whole && !has_old_name && current.is_some() {
+            continue;
+        }
+        let mut properties = Properties::new();
+        for (key, value) in &bucket.properties {
+            let is_wanted = match current {
+                // Its owner may have removed the property on purpose.
+                Some(_) => false,
+                None if has_old_name => !is_ignored(key, &bucket.properties),
+                None => is_whole && suits_a_copy(key, &bucket.properties),
+            };
+            if is_wanted {
+                properties.insert(key.clone(), value.clone());
+            } else if current.as_ref().and_then(|current| current.get(key)) != Some(value) {
+                let known = SETTINGS.iter().find(|(known, _)| known == key);
+                let what = known.map_or(key.as_str(), |(_, what)| what);
                 eprintln!("synod: warning: bucket {name} does not get the {what} from the backup");
             }
         }
-        all.push(Bucket { name: name.into(), ..bucket });
+        let restored = Bucket { name: name.into(), properties, ..bucket };
+        if is_whole {
+            all.push(restored);
+        } else if !restored.properties.is_empty() {
+            copy_buckets(objects, vec![restored]).await.inspect_err(|_| {
+                eprintln!("synod: cannot bring back the bucket {name}, so no file was restored");
+            })?;
+        }
     }
     Ok(all)
+}
+
+/// Whether a new bucket with another name gets this property of its original.
+fn suits_a_copy(key: &str, original: &Properties) -> bool {
+    matches!(key, CORS | TAGS) || (key == OWNERSHIP && is_enforced(original))
 }
 
 /// Whether a bucket with these properties gives no effect to ACLs, or to its policy. A restore leaves those
@@ -223,9 +261,7 @@ fn is_enforced(bucket: &Properties) -> bool {
 async fn copy_buckets(objects: &Objects, buckets: Vec<Bucket>) -> Outcome {
     for bucket in buckets {
         let name = &bucket.name;
-        if bucket.created_ms > 0 || !bucket.properties.is_empty() {
-            ensure_bucket(objects, name).await?;
-        }
+        ensure_bucket(objects, name).await?;
         // A public access block sorts after the policy and the ACL, which it would refuse.
         for (key, value) in bucket.properties {
             if !objects.bucket(name).await?.properties.contains_key(&key) {
@@ -309,8 +345,12 @@ fn prefix_of(word: &str) -> Result<String, Failure> {
     Ok(prefix)
 }
 
-/// The properties that only a lost bucket gets back, with their names in a warning.
-const SETTINGS: [(&str, &str); 4] = [
+const CORS: &str = "cors";
+/// The properties of buckets, with their names in a warning.
+const SETTINGS: [(&str, &str); 7] = [
+    (CORS, "CORS rules"),
+    (TAGS, "tags"),
+    (OWNERSHIP, "ownership"),
     (POLICY, "policy"),
     (ACL, "ACL"),
     (LIFECYCLE, "expiry rules"),

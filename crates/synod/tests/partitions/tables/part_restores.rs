@@ -1,9 +1,15 @@
 //! Restoring a table, a topic, a directory, a queue or Consul's keys into a running cluster.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::thread;
+use std::time::Duration;
+
 use serde_json::Value;
 use synod::client::Kv;
-use synod::tables::{Ask, Settings, TableError, Tables};
+use synod::tables::{Ask, Settings, TableError, Tables, Transaction, TxnRecord};
 use synod_base::LeaseId;
+use synod_files::objects::property::{OWNERSHIP, PUBLIC_ACCESS_BLOCK, TAGS};
 use synod_files::objects::{Draft, Publication};
 use synod_files::{FileError, Files};
 use synod_kafka_wire::Record;
@@ -20,6 +26,8 @@ use synod_topics::{TopicClient, TopicSettings};
 use super::operator::{Operator, has};
 
 const NOTHING: [Value; 0] = [];
+/// Above the numbers that the application of a test commits.
+const FIRST_PROBE: u64 = 1 << 40;
 
 fn with_kafka() -> (Operator, Ports) {
     let port = Ports::claim(1);
@@ -74,6 +82,115 @@ fn a_replaced_table_passes_on_its_quota_and_waits_for_its_feed() {
     has(&op.run("quotas list"), "1.0 MiB");
     op.run("tables undelete orders --replace");
     assert_eq!(op.run("tables get orders 1 --values-only"), "new\n");
+}
+
+#[test]
+fn each_committed_record_is_once_in_a_replaced_topic_or_in_its_replacement() {
+    let op = Operator::with(1, &["--jobs=false"]);
+    op.create("orders");
+    op.run("topics create events --partitions 1");
+    op.run("backups create saved");
+    // The topics differ in their partitions, as they do after a topic has grown.
+    op.run("topics delete events --purge");
+    op.run("topics create events --partitions 3");
+    let (clients, is_done) = (op.cluster.clients(), Arc::new(AtomicBool::new(false)));
+    let commit = move |until: &dyn Fn(u64) -> bool, first: u64| {
+        runtime().block_on(async {
+            let (client, mut number) = (remote(&clients), first);
+            while !until(number) {
+                let record = TxnRecord::new(number.to_string());
+                let txn = Transaction::default().put("orders", number, "x");
+                client.commit_transaction(txn.publish("events", record)).await.unwrap();
+                number += 1;
+                thread::sleep(Duration::from_millis(1));
+            }
+            number
+        })
+    };
+    let application = thread::spawn({
+        let (commit, is_done) = (commit.clone(), is_done.clone());
+        move || commit(&|_| is_done.load(Relaxed), 0)
+    });
+    let consume = || {
+        let printed = op.run("topics consume events");
+        Vec::from_iter(printed.lines().map(|line| line.parse::<u64>().unwrap()))
+    };
+    let undelete = "topics undelete events --replace";
+    let commands = ["backups restore saved --topic events --replace", undelete, undelete, undelete];
+    for (probe, command) in (FIRST_PROBE..).zip(commands) {
+        op.run(command);
+        commit(&|number| number > probe, probe);
+        wait_for("a later record in the replacement", TIMEOUT, || {
+            consume().contains(&probe).then_some(())
+        });
+    }
+    is_done.store(true, Relaxed);
+    let count = application.join().unwrap();
+    // This waits until the table's outbox is empty.
+    op.run("tables delete orders");
+    let mut found = consume();
+    op.run(undelete);
+    found.extend(consume());
+    found.sort_unstable();
+    assert_eq!(found, Vec::from_iter((0..count).chain((FIRST_PROBE..).take(commands.len()))));
+}
+
+#[test]
+fn a_topic_is_not_replaced_while_a_feed_leads_to_it() {
+    let op = Operator::with(1, &["--jobs=false"]);
+    op.create("orders");
+    op.run("topics create changes");
+    op.run("backups create saved");
+    op.run("topics delete changes");
+    op.run("feeds create all --table orders --topic changes");
+    for command in ["backups restore saved --topic changes", "topics undelete changes"] {
+        op.insist(&format!("{command} --replace")).is_refusal(1, "feed all uses it");
+    }
+}
+
+#[test]
+fn only_a_lost_bucket_gets_its_settings_back_even_with_a_part_or_none_of_its_files() {
+    let (op, runtime) = (Operator::with(1, &["--jobs=false"]), runtime());
+    let _entered = runtime.enter();
+    let objects = Files::new(remote(&op.cluster.clients())).objects();
+    let settings = [
+        ("cors", "rules"),
+        (TAGS, "a=b"),
+        (OWNERSHIP, "BucketOwnerEnforced"),
+        (PUBLIC_ACCESS_BLOCK, "BlockPublicAcls"),
+    ];
+    let properties = |name| runtime.block_on(objects.bucket(name)).unwrap().properties;
+    for name in ["docs", "empty"] {
+        runtime.block_on(objects.create_bucket(name)).unwrap();
+        for (key, value) in settings {
+            runtime.block_on(objects.set_bucket_property(name, key, Some(value.into()))).unwrap();
+        }
+    }
+    assert_eq!(op.feed("files put - docs/a/first", "12345").code, 0);
+    let original = properties("docs");
+    op.run("backups create saved");
+    let restore = |flags: &str| {
+        let end = op.insist(&format!("backups restore saved --directory {flags}"));
+        assert_eq!(end.code, 0, "{end:?}");
+        end.err.matches("does not get the").count()
+    };
+    assert_eq!(restore("docs --replace"), 0);
+
+    for (key, _) in settings {
+        runtime.block_on(objects.set_bucket_property("docs", key, None)).unwrap();
+    }
+    assert_eq!(restore("docs --replace"), settings.len());
+    assert!(properties("docs").is_empty());
+    assert_eq!(restore("docs/a --as other/a"), settings.len());
+    assert!(properties("other").is_empty());
+
+    op.run("files rm docs/a/first");
+    for (name, flags) in [("docs", "docs/a"), ("empty", "empty")] {
+        runtime.block_on(objects.delete_bucket(name)).unwrap();
+        assert_eq!(restore(flags), 0);
+        assert_eq!(properties(name), original);
+    }
+    op.insist("backups restore saved --directory empty/a").is_refusal(1, "has no directory");
 }
 
 #[test]

@@ -55,7 +55,9 @@ impl ExtractedDirectory {
             chunk_partitions: chunks.iter().map(|group| (*group, scratch.state(*group))).collect(),
             scratch_path: scratch.path.clone(),
         };
-        if own.page(String::new())?.files.is_empty() {
+        let is_inside =
+            |bucket: &Bucket| directory_prefix(&bucket.name).starts_with(&own.directory);
+        if own.page(String::new())?.files.is_empty() && !own.buckets()?.iter().any(is_inside) {
             return Err(not_found());
         }
         own.for_each_stored_chunk(&|file, key| {
@@ -101,13 +103,14 @@ impl ExtractedDirectory {
         }
     }
 
-    /// The buckets that the directory is or contains, with their properties.
+    /// The buckets that the directory is, contains or lies in, with their properties.
     pub fn buckets(&self) -> Result<Vec<Bucket>, ExtractError> {
         let (mut next, mut all) = (Some(String::new()), Vec::<Bucket>::new());
         while let Some(after) = next {
             let page: BucketPage = self.query(IndexQuery::Objects(ObjectQuery::Buckets(after)))?;
             for Bucket { name, .. } in page.buckets {
-                if directory_prefix(&name).starts_with(&self.directory) {
+                let prefix = directory_prefix(&name);
+                if prefix.starts_with(&self.directory) || self.directory.starts_with(&prefix) {
                     all.push(self.query::<Bucket>(IndexQuery::Objects(ObjectQuery::Bucket(name)))?);
                 }
             }
