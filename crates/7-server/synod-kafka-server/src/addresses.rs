@@ -38,6 +38,14 @@ impl BrokerAddresses {
     ) -> Option<Arc<Self>> {
         let with_address = |(endpoint, listening): &(Endpoint, SocketAddr)| {
             let advertised = endpoint.advertised.as_deref().and_then(HostPort::parse);
+            if let Some(HostPort { host, .. }) = &advertised
+                && host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified())
+            {
+                tracing::warn!(
+                    "clients on other machines cannot connect to {host}; give --advertise-kafka this \
+                     node's name or address"
+                );
+            }
             (endpoint.clone(), advertised.unwrap_or_else(|| default_address(context, *listening)))
         };
         let own = NodeAddresses::new(&Vec::from_iter(sockets.iter().map(with_address)))?;

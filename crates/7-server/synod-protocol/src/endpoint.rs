@@ -27,6 +27,8 @@ pub enum PairingError {
     Repeated(String),
     #[error("no listener is named {0}")]
     UnknownName(String),
+    #[error("{0} has no host; to listen on all interfaces, use 0.0.0.0")]
+    NoHost(String),
     #[error(
         "{advertised} advertised addresses do not pair up with {listening} listeners; give one for each \
          listener, or name them in both flags: NAME://HOST:PORT"
@@ -68,6 +70,9 @@ impl Endpoint {
         advertise: &[String],
         schemes: Schemes<'_>,
     ) -> Result<Vec<Self>, PairingError> {
+        if let Some(entry) = listen.iter().find(|entry| has_no_host(entry)) {
+            return Err(PairingError::NoHost(entry.clone()));
+        }
         let [mut endpoints, advertised] = [listen, advertise]
             .map(|list| Vec::from_iter(list.iter().map(|entry| Self::parse(entry, schemes))));
         let (known, asked) = (names(&endpoints)?, names(&advertised)?);
@@ -102,6 +107,10 @@ impl Endpoint {
         }
         Ok(endpoints)
     }
+}
+
+fn has_no_host(entry: &str) -> bool {
+    entry.split_once("://:").is_some_and(|(_, port)| port.parse::<u16>().is_ok())
 }
 
 fn is_name(word: &str) -> bool {
@@ -178,6 +187,7 @@ mod tests {
             ("IN://a:1,OUT://b:2", "x:1", unpaired(2, 1)),
             ("IN://a:1,OUT://b:2", "OUT://x:1,y:2", unpaired(2, 2)),
             ("IN://a:1", "OUT://x:1", PairingError::UnknownName("OUT".into())),
+            ("PLAINTEXT://:1", "", PairingError::NoHost("PLAINTEXT://:1".into())),
             ("IN://a:1,IN+SSL://b:2", "", PairingError::Repeated("IN".into())),
         ] {
             assert_eq!(pair(listen, advertise), Err(expected), "{listen} {advertise}");
