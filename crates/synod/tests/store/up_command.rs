@@ -112,6 +112,22 @@ fn with_a_key_the_variables_have_roots_credentials() {
 }
 
 #[test]
+fn the_login_of_a_team_does_not_reach_the_command() {
+    let names =
+        ["SYNOD_JOB_TEAM", "KAFKA_SASL_USERNAME", "KAFKA_SASL_PASSWORD", "CONSUL_HTTP_TOKEN"];
+    let script = format!("echo ${}", names.join(",$"));
+    let with_key = ["--s3-access-key=app", "--s3-secret-key=password"];
+    for (flags, expected) in [(&[][..], ",,,\n"), (&with_key, ",root,password,root:password\n")] {
+        let run = Run::new();
+        let mut command = run.command(&["env"], flags, &script);
+        command.envs(names.map(|name| (name, "shop")));
+        let mut process = Process::start("up", &mut command, run.folder.path());
+        assert!(process.wait(TIMEOUT).success());
+        assert_eq!(process.stdout(), expected);
+    }
+}
+
+#[test]
 fn it_ends_with_the_commands_code_and_leaves_nothing() {
     for (end, code) in [("exit 0", 0), ("exit 7", 7), ("kill -KILL $$", 137)] {
         let run = Run::new();

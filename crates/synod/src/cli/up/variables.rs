@@ -22,7 +22,7 @@ pub struct RootKey {
 }
 
 /// Credentials and settings for other servers. They must not reach this node, or lead a client past it.
-pub const REMOVED: [&str; 22] = [
+pub const REMOVED: [&str; 25] = [
     "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS",
     "AWS_SECURITY_TOKEN",
     "AWS_SESSION_TOKEN",
@@ -36,12 +36,15 @@ pub const REMOVED: [&str; 22] = [
     "ETCDCTL_KEY",
     "ETCDCTL_PASSWORD",
     "ETCDCTL_USER",
+    "KAFKA_SASL_PASSWORD",
+    "KAFKA_SASL_USERNAME",
     "REDISCLI_AUTH",
     "REDIS_PASSWORD",
     "REDIS_USERNAME",
     "SYNOD_CACERT",
     "SYNOD_CERT",
     "SYNOD_CLIENT_CONFIG",
+    "SYNOD_JOB_TEAM",
     "SYNOD_KEY",
     "SYNOD_PASSWORD",
     "SYNOD_USER",
@@ -61,9 +64,9 @@ pub fn variables(
     set(&["SYNOD_ENDPOINTS", "ETCD_ENDPOINTS", "ETCDCTL_ENDPOINTS"], &client);
     let mut login = String::new();
     if let Some(RootKey { password, .. }) = key {
-        set(&["SYNOD_USER", "ETCDCTL_USER"], &format!("root:{password}"));
-        set(&["REDIS_USERNAME"], "root");
-        set(&["REDIS_PASSWORD"], password);
+        set(&["SYNOD_USER", "ETCDCTL_USER", "CONSUL_HTTP_TOKEN"], &format!("root:{password}"));
+        set(&["REDIS_USERNAME", "KAFKA_SASL_USERNAME"], "root");
+        set(&["REDIS_PASSWORD", "KAFKA_SASL_PASSWORD"], password);
         login = format!("root:{}@", utf8_percent_encode(password, NON_ALPHANUMERIC));
     }
     for (flag, socket) in &addresses.protocols {
