@@ -5,6 +5,7 @@
 //! | `synod/services/SERVICE/ID` | an [`InstanceRecord`](crate::InstanceRecord) as JSON |
 //! | `synod/services/SERVICE/ID/CHECK` | a TTL check's heartbeat, whose lease ends when the report expires |
 //! | `synod/routers/SERVICE/LEASE` | a router and the instances it has released; no SERVICE for a node |
+//! | `synod/routers//SERVICE/LEASE` | the same for the mesh proxy of SERVICE, which routes to all services |
 //! | `synod/checker/` | the lock that elects the health checker |
 //!
 //! In names, `%` is escaped as `%25` and `/` as `%2F`.
@@ -30,6 +31,13 @@ pub(crate) fn instance(service: &str, id: &str) -> Bytes {
 
 pub(crate) fn router(service: &str, lease: &str) -> Bytes {
     format!("synod/routers/{}", path(service, lease)).into()
+}
+
+/// The prefix under which the mesh proxies of a service register as routers.
+#[doc(hidden)]
+#[must_use]
+pub fn proxy_routers(service: &str) -> String {
+    format!("synod/routers//{}", path(service, ""))
 }
 
 pub(crate) fn path(service: &str, id: &str) -> String {

@@ -52,7 +52,8 @@ pub struct RouterStatus {
 #[derive(Debug)]
 pub struct Router<K> {
     kv: K,
-    service: String,
+    /// Followed by the lease: the key of its status.
+    prefix: Bytes,
     lease: LeaseId,
     name: String,
     /// The status that is known to be stored.
@@ -68,9 +69,24 @@ impl<K: Kv> Registry<K> {
         service: Option<&str>,
         name: &str,
     ) -> Result<Router<K>, RegistryError> {
+        self.router_under(keys::router(service.unwrap_or_default(), ""), name).await
+    }
+
+    /// Registers the mesh proxy of `service` as a router of all services. It needs no right on the statuses
+    /// of other routers.
+    #[doc(hidden)]
+    pub async fn proxy_router(
+        &self,
+        service: &str,
+        name: &str,
+    ) -> Result<Router<K>, RegistryError> {
+        self.router_under(keys::proxy_routers(service).into(), name).await
+    }
+
+    async fn router_under(&self, prefix: Bytes, name: &str) -> Result<Router<K>, RegistryError> {
         let mut router = Router {
             kv: self.kv.clone(),
-            service: service.unwrap_or_default().to_owned(),
+            prefix,
             lease: LeaseId::NONE,
             name: name.to_owned(),
             published: None,
@@ -194,7 +210,7 @@ impl<K: Kv> Router<K> {
     }
 
     fn key(&self) -> Bytes {
-        keys::router(&self.service, &self.lease.to_string())
+        [&self.prefix[..], self.lease.to_string().as_bytes()].concat().into()
     }
 }
 

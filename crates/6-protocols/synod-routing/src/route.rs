@@ -220,6 +220,16 @@ impl Route {
         users.chain(self.request_headers.templates().flat_map(Template::secrets))
     }
 
+    /// The names of the registered services, and the paths of the files and directories, that it uses.
+    pub fn services_and_files(&self) -> impl Iterator<Item = &str> {
+        let of_auth = self.forward_auth.iter().flat_map(|auth| &auth.route.targets);
+        let targets = self.targets.iter().chain(of_auth);
+        let registered = targets.filter(|target| target.addresses.is_empty());
+        let pages = self.error_pages.iter().filter_map(|page| page.file.as_ref());
+        let paths = self.files.iter().map(|files| &files.root).chain(pages);
+        registered.map(|target| target.service.as_str()).chain(paths.map(|path| path.0.as_str()))
+    }
+
     /// What it matches, for people.
     #[must_use]
     pub fn describe_match(&self) -> String {

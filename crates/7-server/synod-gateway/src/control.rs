@@ -27,11 +27,11 @@ pub(crate) struct Subscriptions<K> {
 }
 
 impl<K: Kv> Subscriptions<K> {
-    /// Retries until the store answers.
-    pub async fn open(kv: &K, name: &str, has_routes: bool) -> Result<Self, RegistryError> {
+    /// Retries until the store answers. `proxied` is the service of a mesh proxy.
+    pub async fn open(kv: &K, name: &str, proxied: Option<&str>) -> Result<Self, RegistryError> {
         let (status, mut has_warned) = (LoopStatus::new("gateway"), false);
         loop {
-            match Self::try_open(kv, name, has_routes).await {
+            match Self::try_open(kv, name, proxied).await {
                 Err(RegistryError::Client(error)) if is_temporary(&error) => {
                     status.fail(&error);
                     if !std::mem::replace(&mut has_warned, true) {
@@ -44,11 +44,17 @@ impl<K: Kv> Subscriptions<K> {
         }
     }
 
-    async fn try_open(kv: &K, name: &str, has_routes: bool) -> Result<Self, RegistryError> {
-        let routes = if has_routes { Some(RouteStore::new(kv).mirror().await?) } else { None };
-        let (registry, kind) =
-            (Registry::new(kv), if has_routes { "gateway" } else { "mesh proxy" });
-        let router = registry.router(None, &format!("{kind} {name}")).await?;
+    async fn try_open(kv: &K, name: &str, proxied: Option<&str>) -> Result<Self, RegistryError> {
+        let registry = Registry::new(kv);
+        let (routes, router) = match proxied {
+            Some(service) => {
+                (None, registry.proxy_router(service, &format!("mesh proxy {name}")).await?)
+            }
+            None => (
+                Some(RouteStore::new(kv).mirror().await?),
+                registry.router(None, &format!("gateway {name}")).await?,
+            ),
+        };
         Ok(Subscriptions { router, services: registry.view().await?, routes })
     }
 }

@@ -181,8 +181,9 @@ impl Gateway {
             options, listeners, connector, access_log, metrics, memory, snapshots, ..
         } = self;
         let (mut stop, has_routes) = (pin!(stop), self.sidecar.is_none());
+        let proxied = self.sidecar.as_ref().map(|sidecar| sidecar.member.options.service.as_str());
         let Subscriptions { router, services, routes } = tokio::select! {
-            opened = Box::pin(Subscriptions::open(&kv, &options.name, has_routes)) => opened?,
+            opened = Box::pin(Subscriptions::open(&kv, &options.name, proxied)) => opened?,
             () = &mut stop => return Ok(()),
         };
         let state = Arc::new(State {

@@ -124,8 +124,12 @@ impl<'a, K: Kv> Following<'a, K> {
         Err(JobError::OnCluster { message }.into())
     }
 
-    /// Ignores cluster errors until they have lasted for `no_response_timeout`.
+    /// Ignores cluster errors until they have lasted for `no_response_timeout`, except for a denial.
     fn tolerate_error(&mut self, error: &ClientError) -> Result<(), SubmitError> {
+        if matches!(error, ClientError::Status { code, .. } if code == "PermissionDenied") {
+            let message = format!("cannot follow job {} any further: {error}", self.id);
+            return Err(JobError::OnCluster { message }.into());
+        }
         let since = *self.unanswered_since.get_or_insert_with(Instant::now);
         if since.elapsed() < self.no_response_timeout {
             return Ok(());

@@ -161,7 +161,10 @@ fn with_needed_permissions(mut error: SubmitError, spec: &JobSpec) -> SubmitErro
             Access::Write => format!(", write on {url}"),
             Access::ReadWrite => format!(", readwrite on {url}"),
         });
-        let urls: String = urls.collect();
+        // A URL can need several ranges of keys.
+        let mut urls = Vec::from_iter(urls);
+        urls.dedup();
+        let urls = urls.concat();
         *message = format!(
             "{message}; to submit this job, a user needs readwrite on the jobs of the team in \
              {TEAM_VARIABLE}{urls}"

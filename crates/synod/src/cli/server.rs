@@ -73,6 +73,18 @@ pub fn serve(builder: Builder, skip_taken_ports: bool) -> Outcome {
     serve_with(ServerOptions { skip_taken_ports, ..options }, extra, wal_dir, start_log, || {})
 }
 
+fn warn_of_excessive_budget(budget_bytes: u64) {
+    let available = synod_worker::half_of_this_machine().map(|half| 2 * half);
+    if let Some(available_bytes) = available.filter(|bytes| budget_bytes > *bytes) {
+        tracing::warn!(
+            "--memory-budget {} exceeds the {} that this process can use: it may run out of \
+             memory, and jobs get only their minimum by default",
+            synod_base::readable::size(budget_bytes),
+            synod_base::readable::size(available_bytes)
+        );
+    }
+}
+
 /// The same with a log of another kind, and says in yet another way that it is ready.
 pub fn serve_with(
     options: ServerOptions,
@@ -84,6 +96,7 @@ pub fn serve_with(
     check_exposure(&options, &extra)?;
     crate::allocator::fit_to_node_budget(extra.memory_budget_bytes);
     start_log();
+    warn_of_excessive_budget(extra.memory_budget_bytes);
     if let Some(wal_dir) = wal_dir {
         synod::server::set_wal_dir(&options.data, &wal_dir)
             .map_err(|error| Failure::Failed(error.to_string()))?;

@@ -124,7 +124,7 @@ impl Teams {
                 Command::Alter { name, limits: Limits { quota, partitions } } => {
                     let change =
                         json!({ "name": name, "quota_bytes": quota, "max_partitions": partitions });
-                    api.apply::<Value>(&TEAMS, json!({ "alter": change })).await?;
+                    apply(api, json!({ "alter": change })).await?;
                     (name, "changed")
                 }
                 Command::Delete { name, yes, if_exists } => {
@@ -171,7 +171,7 @@ impl Create {
         let password =
             if self.new_password_stdin { stdin::password()? } else { random_password()? };
         let team = json!({ "name": name, "password": password, "quota_bytes": quota, "max_partitions": partitions });
-        api.apply::<Value>(&TEAMS, json!({ "create": team })).await?;
+        apply(api, json!({ "create": team })).await?;
         eprintln!(
             "synod: team {name} created; the names of its objects start with {}",
             prefix(name)
@@ -253,7 +253,15 @@ async fn delete(
             return Err(Failure::Failed("that is another name; nothing was deleted".into()));
         }
     }
-    api.apply::<Value>(&TEAMS, json!({ "delete": { "name": name } })).await.map(|_| "deleted")
+    apply(api, json!({ "delete": { "name": name } })).await.map(|()| "deleted")
+}
+
+async fn apply(api: &Api, change: Value) -> Outcome {
+    let response: Value = api.apply(&TEAMS, change).await?;
+    if let Some(warning) = response["warning"].as_str() {
+        eprintln!("synod: warning: {}", plain(warning));
+    }
+    Ok(())
 }
 
 async fn state_of(api: &Api, name: &str) -> Result<Option<String>, Failure> {

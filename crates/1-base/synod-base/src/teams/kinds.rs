@@ -31,12 +31,12 @@ pub enum Storage {
     Files,
     /// Under random IDs, in records that name the team.
     ConsulSessions,
-    /// Also in the keys of other services, which the team's services call.
+    /// Also in the keys of other services, which the team's services call. Denials outlast the team.
     MeshRules,
 }
 
 /// In the order of their deletion. Jobs come first, because they write to the others.
-pub const KINDS: [Kind; 25] = [
+pub const KINDS: [Kind; 26] = [
     granted("jobs", "synod/jobs/job/", Storage::OnlyKeys),
     granted("files of jobs", "synod/job-files/", Storage::OnlyKeys),
     internal("outputs of jobs", "synod/outputs/", Storage::OnlyKeys),
@@ -61,6 +61,7 @@ pub const KINDS: [Kind; 25] = [
     internal("rights to add files", "synod/new-files/", Storage::OnlyKeys),
     granted("services", "synod/services/", Storage::OnlyKeys),
     granted("routers of services", "synod/routers/", Storage::OnlyKeys),
+    internal("routers of proxies", "synod/routers//", Storage::OnlyKeys),
     internal("proxies of services", "synod/mesh/live/", Storage::OnlyKeys),
     internal("mesh rules", "synod/mesh/policy/rules/", Storage::MeshRules),
     internal("Consul sessions", "synod/consul/sessions/", Storage::ConsulSessions),

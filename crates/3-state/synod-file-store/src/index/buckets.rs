@@ -50,8 +50,12 @@ impl Index {
         Ok(self.abort_multiparts_below(&prefix)?)
     }
 
-    /// Gives a directory of plain files a record, so that it does not vanish with its last object.
+    /// Gives a directory of plain files a record, so that it does not vanish with its last object. The
+    /// directory of a draft must vanish, because no listing would show its record.
     pub(super) fn keep_bucket_of(&mut self, path: &str) -> Result<(), Failure> {
+        if path.starts_with(DRAFT_PREFIX) {
+            return self.check_bucket_of(path);
+        }
         if let Some(name) = top_directory(path)
             && self.records.get::<Bucket>(Section::Buckets, directory_prefix(name))?.is_none()
         {

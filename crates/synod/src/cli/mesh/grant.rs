@@ -1,6 +1,8 @@
 //! `synod mesh grant`: the permissions that a service's proxy needs.
 
 use clap::Args;
+use synod_base::teams;
+use synod_registry::keys;
 use synod_routing::mesh::names;
 use synod_routing::mesh::rules::POLICY_PREFIX;
 
@@ -30,6 +32,12 @@ pub(super) struct Grant {
 impl Grant {
     pub async fn run(self) -> Outcome {
         let service = &self.service;
+        let role = self.role.as_ref().unwrap_or(service);
+        // Proxies of 0.4.0 need the prefix of all routers. With it, a team could end the drains of others.
+        let is_for_team =
+            role.starts_with(teams::ROLE_PREFIX) || teams::owner(service.as_bytes()).is_some();
+        let routers =
+            if is_for_team { keys::proxy_routers(service) } else { "synod/routers//".to_owned() };
         let readable = vec![
             POLICY_PREFIX.to_owned(),
             "synod/services/".to_owned(),
@@ -38,10 +46,9 @@ impl Grant {
         let mut writable = vec![
             format!("synod/services/{service}/"),
             format!("synod/mesh/live/{service}/"),
-            "synod/routers//".to_owned(),
+            routers,
         ];
         writable.extend(self.rules.then(|| format!("{POLICY_PREFIX}rules/{service}/")));
-        let role = self.role.as_ref().unwrap_or(service);
         grant_prefixes(&self.cluster, role, readable, writable).await
     }
 }

@@ -6,14 +6,12 @@ use std::sync::Arc;
 
 use clap::Args;
 use serde_json::{Value, json};
-use synod::kv::KeyRange;
 use synod::registry::{Catalog, Instance, InstanceRecord, Registry, Status, View};
-use synod_registry::keys;
 
 use crate::cli::connect::Cluster;
 use crate::cli::failure::Failure;
 use crate::cli::signals::StopSignals;
-use crate::cli::{Outcome, output, teams};
+use crate::cli::{Outcome, output};
 
 #[derive(Args, Debug)]
 pub struct InstanceFilter {
@@ -67,11 +65,7 @@ impl InstanceFilter {
         if let Some(service) = &self.service {
             return Ok(Registry::new(&remote).view_of(service).await?);
         }
-        let prefix = match View::open(&remote, keys::all()).await {
-            Ok(view) => return Ok(view),
-            Err(error) => teams::own_prefix(&self.cluster, error).await?,
-        };
-        Ok(View::open(&remote, KeyRange::prefix(format!("{}{prefix}", keys::SERVICES))).await?)
+        super::view_of_all(&self.cluster, &remote).await
     }
 
     fn of(&self, all: &Catalog) -> Instances {

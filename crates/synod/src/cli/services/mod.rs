@@ -7,12 +7,14 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use synod::client::Remote;
+use synod::kv::KeyRange;
 use synod::registry::{CheckResult, Registry, RegistryError, Status, View};
 use synod::server::Probes;
+use synod_registry::keys;
 
 use super::connect::{Cluster, block_on};
 use super::failure::Failure;
-use super::{Outcome, output, parse};
+use super::{Outcome, output, parse, teams};
 
 /// Register, discover and drain service instances
 #[derive(Args, Debug)]
@@ -88,7 +90,7 @@ struct InstanceArgs {
     /// Instance ID
     id: String,
     /// Service of the instance; if omitted, all services are searched, which requires read
-    /// permission on all of them
+    /// permission on all of them, or else those of your team
     #[arg(long, value_name = "NAME")]
     service: Option<String>,
     #[command(flatten)]
@@ -148,13 +150,22 @@ impl Action {
 impl InstanceArgs {
     /// The registry, and the instance's service.
     async fn find(&self) -> Result<(Registry<Remote>, String), Failure> {
-        let registry = Registry::new(&self.cluster.connect()?);
+        let remote = self.cluster.connect()?;
         let service = match &self.service {
             Some(service) => service.clone(),
-            None => service_of(&registry.view().await?, &self.id)?,
+            None => service_of(&view_of_all(&self.cluster, &remote).await?, &self.id)?,
         };
-        Ok((registry, service))
+        Ok((Registry::new(&remote), service))
     }
+}
+
+/// A view of all services, or of those of the user's team if the user may not read all.
+async fn view_of_all(cluster: &Cluster, remote: &Remote) -> Result<View, Failure> {
+    let prefix = match View::open(remote, keys::all()).await {
+        Ok(view) => return Ok(view),
+        Err(error) => teams::own_prefix(cluster, error).await?,
+    };
+    Ok(View::open(remote, KeyRange::prefix(format!("{}{prefix}", keys::SERVICES))).await?)
 }
 
 fn service_of(view: &View, id: &str) -> Result<String, Failure> {

@@ -181,6 +181,7 @@ const ROWS: &[Row] = &[
     keys("consumer groups of jobs"),
     keys("transactional IDs of jobs"),
     keys("rights to add files"),
+    keys("routers of proxies"),
     keys("proxies of services"),
     keys("mesh rules"),
     keys("deliveries to queues"),

@@ -20,5 +20,6 @@ mod restarts;
 mod routes;
 mod setup;
 mod static_files;
+mod teams;
 mod tls;
 mod traces;

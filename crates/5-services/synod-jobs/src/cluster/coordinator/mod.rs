@@ -42,7 +42,7 @@ pub struct Limits {
     pub stall: Duration,
     /// The minimum age of an attempt before it can be marked as a straggler.
     pub slow_after: Duration,
-    /// Records of finished jobs that are kept.
+    /// Records of finished jobs that are kept, for each team and for the jobs without one.
     pub finished_kept: usize,
 }
 
@@ -333,25 +333,30 @@ impl Coordinator {
         self.finished(id, view, job, state)
     }
 
-    /// Forgets the oldest finished jobs, if there are too many.
+    /// Forgets the jobs that finished first, if their team has too many.
     pub fn prune(&mut self, view: &View) -> Option<Change> {
         let is_active = |id: &JobId| view.active().any(|(active, ..)| active == id);
         self.without_worker.retain(|id, _| is_active(id));
         self.unchanged_since.retain(|id, _| is_active(id));
         self.speculator.retain_jobs(is_active);
-        let is_final = |job: &JobView| job.job.as_ref().is_some_and(|j| j.record.state.is_final());
         // Keep a job that another one depends on, which needs its outcome.
         let wanted: BTreeSet<&JobId> =
             view.active().flat_map(|(_, _, job)| &job.record.spec.after).collect();
-        let finished: Vec<&JobId> = view
-            .jobs
-            .iter()
-            .filter(|(id, job)| is_final(job) && !wanted.contains(id))
-            .map(|(id, _)| id)
-            .collect();
-        let surplus = finished.len().checked_sub(self.limits.finished_kept).filter(|n| *n > 0)?;
+        let mut finished: BTreeMap<Option<&str>, BTreeSet<(Revision, &JobId)>> = BTreeMap::new();
+        for (id, job_view) in view.jobs.iter().filter(|(id, _)| !wanted.contains(id)) {
+            // The last write of a record is the one that ends its job.
+            if let Some(job) = job_view.job.as_ref().filter(|job| job.record.state.is_final()) {
+                finished.entry(view.team_of(id)).or_default().insert((job.modified, id));
+            }
+        }
+        let kept = self.limits.finished_kept;
+        let mut surplus = finished
+            .values()
+            .flat_map(|jobs| jobs.iter().take(jobs.len().saturating_sub(kept)))
+            .peekable();
+        surplus.peek()?;
         let mut change = self.guarded();
-        for id in finished.into_iter().take(surplus) {
+        for (_, id) in surplus {
             change = change.delete_prefix(id.prefix()).delete_prefix(id.files_prefix());
             if change.is_full() {
                 break;

@@ -1,4 +1,4 @@
-//! Teams share the workers' slots.
+//! Teams share the workers' slots, but not the limit on finished jobs.
 
 use super::*;
 
@@ -76,4 +76,20 @@ fn jobs_whose_ids_name_no_created_team_take_all_slots() {
     let mut cluster = cluster();
     start(&mut cluster, "billing--01");
     assert!([1, 1, 2, 2].into_iter().all(|worker| claim(&mut cluster, worker).is_some()));
+}
+
+#[test]
+fn each_team_keeps_the_jobs_that_it_has_finished_last() {
+    let mut cluster = cluster();
+    for id in ["blue--01", "red--03", "red--04", "red--05", "red--02"] {
+        let id: JobId = id.parse().unwrap();
+        submit(&mut cluster.store, &id, JobSpec::new("sort", ["/in"], "/out"));
+        let record = cluster.store.view.jobs[&id].job.clone().unwrap();
+        assert!(cluster.store.apply(cluster.coordinator.checked(&id, &record, Some("no".into()))));
+    }
+    let change = cluster.coordinator.prune(&cluster.store.view).unwrap();
+    assert!(cluster.store.apply(change));
+    let left = Vec::from_iter(cluster.store.view.jobs.keys().map(ToString::to_string));
+    assert_eq!(left, ["blue--01", "red--02", "red--05"]);
+    assert_eq!(cluster.coordinator.prune(&cluster.store.view), None);
 }

@@ -9,8 +9,8 @@ use synod_registry::{Catalog, InstanceRecord, Status};
 
 use super::rows::{CheckRow, FlatRow, HealthRow, NodeRow, ServiceRow};
 use super::{
-    AGENT, CatalogScope, CatalogSnapshot, SERF_HEALTH, instance_on, is_consul_instance, node_of,
-    prometheus,
+    AGENT, CatalogScope, CatalogSnapshot, IsTeam, SERF_HEALTH, instance_on, is_consul_instance,
+    node_of, prometheus,
 };
 use crate::consul::filter::Filter;
 use crate::consul::{ApiError, Query, Reply};
@@ -52,7 +52,12 @@ pub enum CatalogQuery {
 
 impl CatalogQuery {
     /// The part of the catalog that the response depends on.
-    pub fn scope(&self, catalog: &Catalog, query: &Query) -> Result<CatalogScope, ApiError> {
+    pub fn scope(
+        &self,
+        catalog: &Catalog,
+        query: &Query,
+        is_team: IsTeam<'_>,
+    ) -> Result<CatalogScope, ApiError> {
         let is_narrowed = query.all("filter").chain(query.all("node-meta")).next().is_some();
         Ok(match self {
             CatalogQuery::Services if !is_narrowed => CatalogScope::Names,
@@ -62,7 +67,8 @@ impl CatalogQuery {
             | CatalogQuery::ChecksOf(name)
             | CatalogQuery::AgentHealth(name) => CatalogScope::Service(name.clone()),
             CatalogQuery::AgentService(id) | CatalogQuery::AgentHealthById(id) => {
-                CatalogScope::Service(instance_on(catalog, AGENT, id)?.instance.service.clone())
+                let found = instance_on(catalog, AGENT, id, is_team)?;
+                CatalogScope::Service(found.instance.service.clone())
             }
             CatalogQuery::Targets => match query.all("service").collect::<Vec<_>>()[..] {
                 [name] => CatalogScope::Service(name.to_owned()),

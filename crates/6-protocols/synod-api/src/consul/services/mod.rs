@@ -20,7 +20,10 @@ pub use check_definition::{CheckDefinition, DefinedCheck, FOLLOW_REDIRECTS, Hear
 pub(crate) use consul_fields::tagged_address;
 pub use consul_fields::{inherits_address, node_of};
 pub use definition::{CatalogEntry, CatalogRemoval, ServiceDefinition};
-pub use lookup::{CheckFinder, CheckLocation, instance_on, is_consul_instance};
+pub use lookup::{
+    CheckFinder, CheckLocation, IsTeam, instance_on, is_consul_instance, reserving_team,
+    teams_of_ids,
+};
 pub use snapshot::{CatalogScope, CatalogSnapshot};
 
 /// The name of the Consul node that represents the cluster.

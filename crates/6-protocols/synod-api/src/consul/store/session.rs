@@ -16,7 +16,7 @@ use super::KvState;
 use super::entry::LockState;
 use super::keys::{ALIVE, DELAYS, LOCKS, SESSIONS, VALUES, key};
 use crate::consul::body::{GoDuration, duration, seconds};
-use crate::consul::services::{AGENT, CheckFinder, CheckLocation, NODES, SERF_HEALTH};
+use crate::consul::services::{AGENT, CheckFinder, CheckLocation, IsTeam, NODES, SERF_HEALTH};
 use crate::consul::{ApiError, Reply, ensure_default_tenancy};
 
 /// The body of `session/create`.
@@ -72,6 +72,7 @@ impl SessionDefinition {
         id: String,
         catalog: &Catalog,
         finder: &mut CheckFinder,
+        is_team: IsTeam<'_>,
     ) -> Result<Session, ApiError> {
         ensure_default_tenancy(&[&self.namespace, &self.partition])?;
         self.validate()?;
@@ -106,7 +107,7 @@ impl SessionDefinition {
         }
         for id in ids.filter(|id| session.node != AGENT || *id != SERF_HEALTH) {
             let missing = || ApiError::new(500, format!("Missing check '{id}' registration"));
-            let location = finder.find(catalog, &session.node, id).ok_or_else(missing)?;
+            let location = finder.find(catalog, &session.node, id, is_team).ok_or_else(missing)?;
             if !location.is_healthy(catalog) {
                 return Err(ApiError::new(500, format!("Check '{id}' is in critical state")));
             }

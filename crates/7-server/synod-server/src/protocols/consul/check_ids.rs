@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use synod_api::consul::services::{AGENT, DefinedCheck};
+use synod_api::consul::services::{AGENT, CheckLocation, DefinedCheck, NODES, reserving_team};
 use synod_api::consul::{ApiError, ConsistencyMode};
 use synod_base::{LeaseId, lock, teams};
 use synod_client::{Kv, lock};
@@ -56,21 +56,28 @@ impl Consul {
     }
 
     /// An ID with a team's prefix is reserved for that team's services.
-    fn check_teams_of_ids(
+    pub(super) fn check_teams_of_ids(
         &self,
         checks: &[DefinedCheck],
         owner: &Instance,
     ) -> Result<(), ApiError> {
-        for id in checks.iter().map(|defined| &defined.check.id).chain([&owner.id]) {
-            if let Some(team) = teams::owner(id.strip_prefix("service:").unwrap_or(id).as_bytes())
-                && teams::owner(owner.service.as_bytes()) != Some(team)
-                && self.users.borrow().roles.contains_key(&teams::role(team))
-            {
+        let instance_id = (owner.service != NODES).then_some(&owner.id);
+        for id in checks.iter().map(|defined| &defined.check.id).chain(instance_id) {
+            if let Some(team) = reserving_team(id, &owner.service, &|name| self.is_team(name)) {
                 let why = format!("Permission denied: the ID {id:?} is reserved for team {team}");
                 return Err(ApiError::new(403, why));
             }
         }
         Ok(())
+    }
+
+    pub(super) fn is_team(&self, name: &str) -> bool {
+        self.users.borrow().roles.contains_key(&teams::role(name))
+    }
+
+    pub(super) fn find_check(&self, node: &str, id: &str) -> Option<CheckLocation> {
+        let is_team = |name: &str| self.is_team(name);
+        self.directory.services.read(|all| lock(&self.checks).find(all, node, id, &is_team))
     }
 
     /// Those that nobody has yet. Refuses one that another has.
@@ -82,7 +89,7 @@ impl Consul {
         let mut new = BTreeSet::new();
         for defined in checks.iter().filter(|one| one.check.probe.is_reported()) {
             let id = defined.check.id.as_str();
-            let found = self.directory.services.read(|all| lock(&self.checks).find(all, AGENT, id));
+            let found = self.find_check(AGENT, id);
             if found.as_ref().is_some_and(|twin| twin.id != owner.id) {
                 let why =
                     "the whole cluster acts as one agent, so give each instance a unique check ID";

@@ -7,7 +7,6 @@ use synod_api::consul::services::{
     NODES, ServiceDefinition, inherits_address, instance_on, is_consul_instance, node_of,
 };
 use synod_api::consul::{ApiError, CatalogWrite, ConsistencyMode, Reply, decode};
-use synod_base::lock;
 use synod_client::Embedded;
 use synod_net::port::ClientIp;
 use synod_registry::{Catalog, CheckResult, Instance, InstanceRecord, Registry, Status, keys};
@@ -149,10 +148,14 @@ impl Editor<'_> {
                 let mut owner = self.owner(&node, &check)?;
                 check.add_to(&mut owner);
                 owner.validate()?;
+                self.consul.check_teams_of_ids(std::slice::from_ref(&check), &owner)?;
                 other_checks.push((owner, check));
             }
         }
-        new.iter().try_for_each(Instance::validate)?;
+        if let Some(new) = &new {
+            new.validate()?;
+            self.consul.check_teams_of_ids(&own_checks, new)?;
+        }
 
         if node.id != AGENT && known.as_ref() != Some(&node) {
             node.validate()?;
@@ -235,7 +238,7 @@ impl Editor<'_> {
     }
 
     fn instance(&self, node: &str, id: &str) -> Result<Arc<InstanceRecord>, ApiError> {
-        self.look(|catalog| instance_on(catalog, node, id))
+        self.look(|catalog| instance_on(catalog, node, id, &|name| self.consul.is_team(name)))
     }
 
     fn instances_on(&self, node: &str) -> Vec<Arc<InstanceRecord>> {
@@ -244,8 +247,7 @@ impl Editor<'_> {
     }
 
     fn check(&self, node: &str, id: &str) -> Result<CheckLocation, ApiError> {
-        let found = self.look(|catalog| lock(&self.consul.checks).find(catalog, node, id));
-        found.ok_or_else(|| ApiError::unknown("check", id))
+        self.consul.find_check(node, id).ok_or_else(|| ApiError::unknown("check", id))
     }
 
     fn look<T>(&self, look: impl FnOnce(&Catalog) -> T) -> T {

@@ -22,7 +22,10 @@ impl Consul {
     ) -> Result<Response, ApiError> {
         let mode = call.query.consistency_mode()?;
         let mut freshness = self.catch_up_services(mode).await?;
-        let part = self.directory.services.read(|catalog| listing.scope(catalog, &call.query))?;
+        let part = self
+            .directory
+            .services
+            .read(|catalog| listing.scope(catalog, &call.query, &|name| self.is_team(name)))?;
         let mut filter = self.filter_services(call, &part).await?;
         let behind = fallen_behind(&self.directory.router, &self.has_leader);
         let has_waited = tokio::select! {

@@ -97,7 +97,9 @@ impl Consul {
             ApiError::new(500, "Cannot get random numbers from the operating system")
         })?;
         let id = uuid(u128::from_be_bytes(bits.expose()));
-        let define = |all: &Catalog| definition.session(id, all, &mut lock(&self.checks));
+        let define = |all: &Catalog| {
+            definition.session(id, all, &mut lock(&self.checks), &|name| self.is_team(name))
+        };
         let mut session = self.directory.services.read(define)?;
         session.team = team;
         let lease = self.lease(session.lease_seconds()).await?;

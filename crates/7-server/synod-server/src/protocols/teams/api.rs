@@ -10,6 +10,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use synod_api::etcd::Rejection;
 use synod_api::etcd::service::Credentials;
+use synod_base::readable::about;
 use synod_base::teams::{self, JOB_SHARE_PREFIX, NAME_RULE};
 use synod_client::{Consistency, Kv};
 use synod_net::auth::{AuthSnapshot, Passwords};
@@ -23,6 +24,7 @@ use tokio::time::{Instant, sleep};
 
 use super::Teams;
 use crate::protocols::quotas::failed;
+use crate::protocols::tls_keys::validity_of_identities;
 
 struct TeamApi {
     guard: ApiGuard,
@@ -84,11 +86,11 @@ impl TeamApi {
 
     async fn change(self: &Arc<Self>, request: Request) -> Answer<Value> {
         let body = self.guard.admit_root(request).await?;
-        match serde_json::from_slice(&body).map_err(|error| invalid(error.to_string()))? {
+        let change = serde_json::from_slice(&body).map_err(|error| invalid(error.to_string()))?;
+        let warning = match change {
             Change::Create { name, password, quota_bytes, max_partitions } => {
                 check_name(&name)?;
-                let max_partitions =
-                    check_partitions(max_partitions)?.unwrap_or(DEFAULT_PARTITIONS);
+                let max_partitions = check_partitions(max_partitions)?;
                 let (api, password) = (self.clone(), self.hash(password).await?);
                 // A client that leaves does not interrupt it.
                 let task =
@@ -100,21 +102,30 @@ impl TeamApi {
             }
             Change::Alter { name, quota_bytes, max_partitions } => {
                 self.alter(&name, quota_bytes, check_partitions(max_partitions)?).await?;
+                None
             }
-            Change::Delete { name } => self.delete(&name).await?,
-        }
-        Ok(json!({}))
+            Change::Delete { name } => {
+                self.delete(&name).await?;
+                self.valid_identities(&name).await.unwrap_or_else(|error| {
+                    Some(format!("cannot check for mesh identities: {}", error.reason))
+                })
+            }
+        };
+        Ok(json!({ "warning": warning }))
     }
 
+    /// Returns a warning if the team existed, and has only got its role and user back.
     async fn create(
         &self,
         name: &str,
         password: PasswordHash,
         quota: Option<u64>,
-        max_partitions: u32,
-    ) -> Answer {
-        let teams = &self.teams;
-        if let Some(team) = self.find(name).await? {
+        max_partitions: Option<u32>,
+    ) -> Answer<Option<String>> {
+        let (teams, existing) = (&self.teams, self.find(name).await?);
+        if let Some(team) = existing
+            && (team.state != TeamState::Active || teams.has_role(name).await?)
+        {
             return Err(taken(name, team.state));
         }
         let refused =
@@ -122,12 +133,22 @@ impl TeamApi {
         if let Some(why) = teams.obstacle_to_members(name).await? {
             return Err(refused(why));
         }
+        if existing.is_some() {
+            self.alter(name, quota, max_partitions).await?;
+            self.restore_members(name, password).await?;
+            return Ok(Some(format!("team {name} existed without its role, and keeps its data")));
+        }
         let unavailable =
             |why| ObjectError::new(StatusCode::SERVICE_UNAVAILABLE, format!("cannot check {why}"));
         let route = teams.any_route(name).await.map_err(unavailable)?;
-        if let Some(object) = teams.any_object(name).await.map_err(unavailable)?.or(route) {
+        let other = route.or(teams.any_instance_id(name).await.map_err(unavailable)?);
+        if let Some(object) = teams.any_object(name).await.map_err(unavailable)?.or(other) {
             return Err(refused(format!("its prefix is in use by {object}")));
         }
+        if let Some(why) = self.valid_identities(name).await? {
+            return Err(refused(why));
+        }
+        let max_partitions = max_partitions.unwrap_or(DEFAULT_PARTITIONS);
         let team = match teams.router.add_team(name, quota, max_partitions).await {
             Err(TableError::Exists(_)) => return Err(taken(name, TeamState::Creating)),
             added => added.map_err(failed)?,
@@ -136,7 +157,34 @@ impl TeamApi {
             let why =
                 format!("team {name} may be incomplete: {why}; delete it, and create it again");
             ObjectError::new(StatusCode::GATEWAY_TIMEOUT, why)
+        })?;
+        Ok(None)
+    }
+
+    /// The team stays active meanwhile, because the remedy for an interrupted creation deletes its data.
+    async fn restore_members(&self, name: &str, password: PasswordHash) -> Answer {
+        self.teams.add_members(name, password).await.map_err(|error| {
+            let why = format!(
+                "the role {} and the user {name} may be incomplete: {error}; delete both, and \
+                 repeat this",
+                teams::role(name)
+            );
+            ObjectError::new(StatusCode::GATEWAY_TIMEOUT, why)
         })
+    }
+
+    /// Describes the unexpired mesh identities with the team's prefix, if there may be any.
+    async fn valid_identities(&self, name: &str) -> Answer<Option<String>> {
+        let now_ms = self.teams.kv.node().clock().now_ms();
+        let validity = validity_of_identities(&self.teams.router, name, now_ms).await?;
+        Ok(validity.map(|validity| {
+            format!(
+                "mesh identities that start with {} stay valid for up to {}, and the name is taken \
+                 until then; `synod mesh rotate --revoke` ends them at once",
+                teams::prefix(name),
+                about(validity)
+            )
+        }))
     }
 
     async fn activate(&self, name: &str, team: Team, password: PasswordHash) -> Result<(), String> {

@@ -26,6 +26,14 @@ impl Teams {
         })
     }
 
+    /// Whether the team's role exists. A restore without users and roles leaves teams that have none.
+    pub(super) async fn has_role(&self, team: &str) -> Result<bool, RequestError> {
+        self.catch_up_users().await?;
+        let (known, marker) = (self.users.borrow(), KeyRange::one(teams::member_key(team)));
+        let mut rights = known.roles.get(&teams::role(team)).into_iter().flatten();
+        Ok(rights.any(|right| right.range == marker))
+    }
+
     pub(super) async fn add_members(
         &self,
         team: &str,

@@ -6,14 +6,16 @@
 
 use std::fmt::Display;
 
+use synod_api::consul::services::teams_of_ids;
 use synod_api::consul::store::{Session, keys};
 use synod_base::Revision;
 use synod_base::teams::{self, KINDS, Kind, Storage};
 use synod_client::{Consistency, Kv};
 use synod_files::objects::DRAFT_PREFIX;
 use synod_files::{FileError, FileInfo, List};
-use synod_routing::mesh::rules::Rules;
-use synod_routing::route::Target;
+use synod_registry::Registry;
+use synod_routing::mesh::rules::action;
+use synod_routing::route::Route;
 use synod_routing::store::RouteStore;
 use synod_routing::table::RouteTable;
 use synod_state::kv::{Change, KeyRange, KeyValue, RangeRequest};
@@ -33,7 +35,10 @@ impl Teams {
     /// Describes an object with the team's prefix, if there is one. The catalog checks its own records.
     pub(super) async fn any_object(&self, team: &str) -> Result<Option<String>, String> {
         for kind in KINDS {
-            if let Some(first) = self.read(KeyRange::prefix(kind.keys_of(team)), 1).await?.first() {
+            if kind.storage != Storage::MeshRules
+                && let Some(first) =
+                    self.read(KeyRange::prefix(kind.keys_of(team)), 1).await?.first()
+            {
                 return Ok(Some(format!("the key {}", first.key.escape_ascii())));
             }
             let found = match kind.storage {
@@ -52,11 +57,11 @@ impl Teams {
                     .await?
                     .first()
                     .map(|session| format!("the Consul session {}", session.id)),
-                Storage::MeshRules => {
-                    (self.mesh_rules(team).await?.first()).map(|(caller, callee)| {
-                        format!("the mesh rule for calls from {caller} to {callee}")
-                    })
-                }
+                Storage::MeshRules => self
+                    .mesh_rules(kind, team)
+                    .await?
+                    .first()
+                    .map(|rule| format!("the mesh rule {}", rule.key.escape_ascii())),
             };
             if found.is_some() {
                 return Ok(found);
@@ -116,26 +121,41 @@ impl Teams {
             .collect())
     }
 
-    /// The caller and the callee of each rule in which one of the team's services is the caller.
-    async fn mesh_rules(&self, team: &str) -> Result<Vec<(String, String)>, String> {
-        let rules = Rules::read(&self.kv).await;
-        let rules = rules.map_err(|error| format!("cannot read the mesh's rules: {error}"))?;
-        let found =
-            rules.iter().filter(|(caller, ..)| teams::owner(caller.as_bytes()) == Some(team));
-        Ok(found.map(|(caller, callee, _)| (caller.into(), callee.into())).collect())
+    /// The keys that name one of the team's services as callee or caller, except for denials. Those outlast
+    /// the team as its identities do, which a wider rule would otherwise admit.
+    async fn mesh_rules(&self, kind: Kind, team: &str) -> Result<Vec<KeyValue>, String> {
+        let mut rules = self.read(KeyRange::prefix(kind.key_prefix), 0).await?;
+        rules.retain(|rule| {
+            let names = &rule.key[kind.key_prefix.len()..];
+            let is_denial = names.contains(&b'/') && rule.value != action(true);
+            !is_denial
+                && names.split(|byte| *byte == b'/').any(|name| teams::owner(name) == Some(team))
+        });
+        Ok(rules)
     }
 
-    /// Describes a route to a service with the team's prefix. Routes stay when a team is deleted, because
-    /// they are the operator's file, and a new team must not get their requests.
+    /// Describes a route that uses a service or a file with the team's prefix. Routes stay when a team is
+    /// deleted, because they are the operator's file, and a new team must not get their requests.
     pub(super) async fn any_route(&self, team: &str) -> Result<Option<String>, String> {
         let current = RouteStore::new(&self.kv).current().await;
         let text = current.map_err(|error| format!("the routes: {error}"))?.text;
         let table = RouteTable::parse(&text).map_err(|error| format!("the routes: {error}"))?;
-        let leads_to_team = |target: &Target| {
-            target.addresses.is_empty() && teams::owner(target.service.as_bytes()) == Some(team)
+        let uses_team = |route: &&Route| {
+            route.services_and_files().any(|name| teams::owner(name.as_bytes()) == Some(team))
         };
-        let found = table.routes().iter().find(|route| route.targets.iter().any(leads_to_team));
+        let found = table.routes().iter().find(uses_team);
         Ok(found.map(|route| format!("the gateway's route {}", route.name)))
+    }
+
+    /// Describes an instance that has the team's prefix in its ID or in that of a check. Once the team
+    /// exists, Consul's API finds such IDs only in the team's services.
+    pub(super) async fn any_instance_id(&self, team: &str) -> Result<Option<String>, String> {
+        let view = Registry::new(&self.kv).view().await;
+        Ok(view.map_err(|error| format!("the services: {error}"))?.read(|catalog| {
+            let mut instances = catalog.instances().map(|record| &record.instance);
+            let found = instances.find(|instance| teams_of_ids(instance).any(|of| of == team))?;
+            Some(format!("an ID of the instance {} of {}", found.id, found.service))
+        }))
     }
 
     /// The limit 0 stands for all.
@@ -162,11 +182,10 @@ impl Deletion<'_> {
         self.revoke_access().await?;
         for kind in KINDS {
             self.delete_stored(kind).await.map_err(|why| failed(kind, why))?;
-            let record = format!("{TEAM_PREFIX}{}", self.name);
-            let change = Change::new().if_unchanged(record, self.revision);
-            let deleted =
-                self.teams.kv.txn(change.delete_prefix(kind.keys_of(self.name)).into_txn()).await;
-            deleted.map_err(|error| failed(kind, error))?;
+            if kind.storage != Storage::MeshRules {
+                let change = self.guarded().delete_prefix(kind.keys_of(self.name));
+                self.teams.kv.txn(change.into_txn()).await.map_err(|error| failed(kind, error))?;
+            }
         }
         if let Some(object) = self.teams.any_object(self.name).await? {
             return Err(format!("the team still has {object}"));
@@ -197,10 +216,11 @@ impl Deletion<'_> {
                 Ok(())
             }
             Storage::MeshRules => {
-                let rules = self.teams.mesh_rules(self.name).await?;
-                self.confirm().await?;
-                for (caller, callee) in rules {
-                    Rules::delete(kv, &caller, &callee).await.map_err(text)?;
+                for KeyValue { key, mod_revision, .. } in
+                    self.teams.mesh_rules(kind, self.name).await?
+                {
+                    let change = self.guarded().if_unchanged(key.clone(), mod_revision).delete(key);
+                    kv.txn(change.into_txn()).await.map_err(text)?;
                 }
                 Ok(())
             }
@@ -220,7 +240,27 @@ impl Deletion<'_> {
             self.confirm().await?;
             self.teams.files.objects().delete_bucket(&bucket).await.map_err(text)?;
         }
-        Ok(())
+        self.abort_uploads_of_drafts().await
+    }
+
+    /// The uploads of an interrupted restore are in no bucket, whose deletion would abort them.
+    async fn abort_uploads_of_drafts(&self) -> Result<(), String> {
+        let objects = self.teams.files.objects();
+        let drafts = format!("{DRAFT_PREFIX}{}", teams::prefix(self.name));
+        loop {
+            let open = match objects.multiparts(&drafts, None, 1).await {
+                // The cluster has never had a file.
+                Err(FileError::NoBucket(_)) => None,
+                found => found.map_err(text)?.pop(),
+            };
+            let Some(open) = open else { return Ok(()) };
+            self.confirm().await?;
+            objects.abort_multipart(&open.upload).await.map_err(text)?;
+        }
+    }
+
+    fn guarded(&self) -> Change {
+        Change::new().if_unchanged(format!("{TEAM_PREFIX}{}", self.name), self.revision)
     }
 
     async fn confirm(&self) -> Result<(), String> {

@@ -2,6 +2,7 @@
 //! the key of a root.
 
 use std::io;
+use std::time::Duration;
 
 use axum::Router;
 use axum::body::to_bytes;
@@ -14,6 +15,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use synod_base::{FormatVersion, teams};
 use synod_client::{Embedded, Kv, NodeHandle};
 use synod_protocol::objects::ObjectError;
 use synod_protocol::outside::OutsideGate;
@@ -103,9 +105,8 @@ impl Api {
         let body = to_bytes(body, MAX_REQUEST_BYTES).await.map_err(invalid)?;
         let IdentityRequest { service, public_key, ttl_seconds } = decode(&body)?;
         names::parse(&service).map_err(invalid)?;
-        sender
-            .authorize(permitted(Access::Write, synod_registry::keys::of_service(&service)))
-            .await?;
+        let may_register = || permitted(Access::Write, synod_registry::keys::of_service(&service));
+        sender.authorize(may_register()).await?;
         if !IDENTITY_TTL_SECONDS.contains(&ttl_seconds) {
             return Err(invalid("an identity is valid for 5 seconds to 24 hours"));
         }
@@ -113,10 +114,18 @@ impl Api {
             Ok(point @ [4, ..]) => PublicKey(point),
             _ => return Err(invalid("the key must be an uncompressed point of P-256, in Base64")),
         };
-        self.update(&|authority, now| {
+        let has_teams = self.table.0.has_format(FormatVersion::V6).await;
+        let team = teams::owner(service.as_bytes()).filter(|_| has_teams);
+        let issue = |authority: &mut Authority, now: u64| -> Result<Value, ObjectError> {
+            team.map_or(Ok(()), |team| authority.reserve_team(team, now, ttl_seconds))?;
             Ok(json!(authority.issue(&service, &key, now, ttl_seconds)?))
-        })
-        .await
+        };
+        let identity = self.update(&issue).await?;
+        // The team may have been deleted, and its name taken again, before the reservation was stored.
+        if team.is_some() {
+            sender.authorize(may_register()).await?;
+        }
+        Ok(identity)
     }
 
     async fn acme_secret(&self, request: Request) -> Result<Value, ObjectError> {
@@ -148,10 +157,7 @@ impl Api {
     ) -> Result<Value, ObjectError> {
         for _ in 0..MAX_ATTEMPTS {
             let found = self.table.get(AUTHORITY_ROW).await?;
-            let before = found.as_deref().map(serde_json::from_slice::<Authority>).transpose();
-            let before = before
-                .map_err(|_| ObjectError::conflict("the stored roots are corrupt"))?
-                .unwrap_or_default();
+            let before = decode_authority(found.as_deref())?;
             let mut after = before.clone();
             let result = work(&mut after, self.node.clock().now_ms() / 1000)?;
             if after == before
@@ -162,6 +168,21 @@ impl Api {
         }
         Err(contended())
     }
+}
+
+/// How long a mesh identity with this team's prefix may still be valid. `None` if none is.
+pub(crate) async fn validity_of_identities(
+    tables: &synod_tables::Router,
+    team: &str,
+    now_ms: u64,
+) -> Result<Option<Duration>, ObjectError> {
+    let found = KeyTable(tables.clone()).get(AUTHORITY_ROW).await?;
+    Ok(decode_authority(found.as_deref())?.validity_of_team(team, now_ms / 1000))
+}
+
+fn decode_authority(row: Option<&[u8]>) -> Result<Authority, ObjectError> {
+    let decoded = row.map_or_else(|| Ok(Authority::default()), serde_json::from_slice);
+    decoded.map_err(|_| ObjectError::conflict("the stored roots are corrupt"))
 }
 
 fn init(authority: &mut Authority, trust_domain: &str, now: u64) -> Result<Value, ObjectError> {

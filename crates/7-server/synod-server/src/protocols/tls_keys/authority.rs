@@ -1,6 +1,7 @@
 //! The mesh's certificate authority. `synod_routing::mesh::roots` decides which roots are in use, and this
 //! file makes their certificates and those of services, which are X.509 SVIDs.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
 
 use axum::http::StatusCode;
@@ -24,6 +25,10 @@ pub(super) struct Authority {
     pub roots: Roots,
     /// That of the signing root, as PEM. A rotation discards the previous one.
     key: String,
+    /// By the team that their names start with, the time after which all identities have expired. An
+    /// identity has only a name, so until then it would be valid for a new team too. It came with format 6.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    teams: BTreeMap<String, u64>,
 }
 
 /// An uncompressed point of P-256.
@@ -35,6 +40,7 @@ impl Default for Authority {
             trust_domain: "synod.internal".into(),
             roots: Roots::default(),
             key: String::new(),
+            teams: BTreeMap::new(),
         }
     }
 }
@@ -47,7 +53,38 @@ impl Authority {
             .rotate(root, revoke)
             .map_err(|error| ObjectError::conflict(error.to_string()))?;
         self.key = key.serialize_pem();
+        if revoke {
+            self.teams.clear();
+        }
         Ok(())
+    }
+
+    /// Accounts for an identity with a team's prefix. It reserves a little more, so that most identities
+    /// need no write.
+    pub fn reserve_team(
+        &mut self,
+        team: &str,
+        now: u64,
+        ttl_seconds: u64,
+    ) -> Result<(), ObjectError> {
+        let expires_at = now + ttl_seconds;
+        if self.teams.get(team).is_some_and(|until| *until >= expires_at) {
+            return Ok(());
+        }
+        self.teams.retain(|_, until| *until >= now);
+        self.teams.insert(team.into(), expires_at + ttl_seconds / 24);
+        if self.teams.len() > MAX_TEAM_PREFIXES {
+            let why = format!("{MAX_TEAM_PREFIXES} other prefixes NAME-- have valid identities");
+            return Err(ObjectError::conflict(why));
+        }
+        Ok(())
+    }
+
+    /// How long an identity with this team's prefix may still be valid. `None` if none is.
+    pub fn validity_of_team(&self, team: &str, now: u64) -> Option<Duration> {
+        let seconds = self.teams.get(team)?.checked_sub(now)?;
+        // A certificate is valid during its last second.
+        Some(Duration::from_secs(seconds + 1))
     }
 
     pub fn issue(
@@ -143,6 +180,8 @@ fn cannot_sign(error: rcgen::Error) -> ObjectError {
     )
 }
 
+/// This keeps the stored authority small. It is five times the limit on teams.
+const MAX_TEAM_PREFIXES: usize = 10_000;
 /// A root is rotated after half of this.
 const ROOT_SECONDS: u64 = 10 * 365 * 24 * 3600;
 /// A peer whose clock is this far behind accepts a new certificate.

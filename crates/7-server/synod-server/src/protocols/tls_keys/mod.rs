@@ -6,4 +6,4 @@ mod api;
 mod authority;
 mod table;
 
-pub(super) use api::PROTOCOL;
+pub(super) use api::{PROTOCOL, validity_of_identities};
