@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::syntax::Body;
-use crate::{Catalog, ShardId, Statement};
+use crate::{Catalog, Distribution, ShardId, Statement};
 
 /// Two sets of tables, as [`Statement::table_bits`] gives them. Tables may share a bit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -58,12 +58,18 @@ impl BitOr for Changes {
     }
 }
 
-impl Statement {
-    /// A bit for each of the catalog's tables that it may touch, and for those whose changes cascade to them.
-    pub fn table_bits(&self, catalog: &Catalog) -> u64 {
-        let (mut names, mut at) = (self.tables(catalog), 0);
+impl Catalog {
+    /// The bits of all copied tables.
+    pub fn copied_bits(&self) -> u64 {
+        let copied = (self.tables.iter())
+            .filter(|(_, table)| matches!(table.distribution, Distribution::Copied(_)));
+        copied.fold(0, |bits, (name, _)| bits | Changes::bit(name.as_bytes()))
+    }
+
+    fn bits_with_cascades<'c>(&'c self, mut names: Vec<&'c str>) -> u64 {
+        let mut at = 0;
         while let Some(name) = names.get(at) {
-            let schema = catalog.tables.get(*name).and_then(|table| table.schema.as_ref());
+            let schema = self.tables.get(*name).and_then(|table| table.schema.as_ref());
             for key in schema.into_iter().flat_map(|schema| &schema.foreign_keys) {
                 if key.changes_child() && !names.contains(&key.parent.as_str()) {
                     names.push(&key.parent);
@@ -72,6 +78,33 @@ impl Statement {
             at += 1;
         }
         names.into_iter().map(|name| Changes::bit(name.as_bytes())).fold(0, BitOr::bitor)
+    }
+}
+
+impl Statement {
+    /// A bit for each of the catalog's tables that it may touch, and for those whose changes cascade to them.
+    pub fn table_bits(&self, catalog: &Catalog) -> u64 {
+        catalog.bits_with_cascades(self.tables(catalog))
+    }
+
+    /// The same for its copied tables.
+    pub fn copied_bits(&self, catalog: &Catalog) -> u64 {
+        let mut names = self.tables(catalog);
+        names.retain(|name| matches!(catalog.distribution(name), Distribution::Copied(_)));
+        catalog.bits_with_cascades(names)
+    }
+
+    /// The bits of its tables that follow a parent, and of their ancestors.
+    pub fn follower_bits(&self, catalog: &Catalog) -> u64 {
+        let mut bits = 0;
+        for mut name in self.tables(catalog) {
+            let mut rule = catalog.distribution(name);
+            while let Some(parent) = rule.parent() {
+                bits |= Changes::bit(name.as_bytes()) | Changes::bit(parent.table.as_bytes());
+                (name, rule) = (&parent.table, &parent.rule);
+            }
+        }
+        bits
     }
 
     /// The primary shard and all that have one of its tables.

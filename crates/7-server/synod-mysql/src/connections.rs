@@ -28,8 +28,8 @@ pub(crate) struct Connections<'a> {
     pub spares: Vec<Held>,
     pub transaction: Option<Transaction>,
     pub client_xa: Option<ClientXa>,
-    /// The snapshot mode of the open transaction.
-    pub snapshot_mode: SnapshotMode,
+    /// For a transaction that starts during the current statement.
+    pub next_snapshot_mode: SnapshotMode,
     /// What the client has stated for the next transaction.
     pub next_characteristics: Characteristics,
     /// Those that were set without `autocommit`, before the transaction has started.
@@ -122,7 +122,7 @@ impl<'a> Connections<'a> {
             spares: Vec::new(),
             transaction: None,
             client_xa: None,
-            snapshot_mode: SnapshotMode::Global,
+            next_snapshot_mode: SnapshotMode::Global,
             next_characteristics: Characteristics::default(),
             next_savepoints: Vec::new(),
             defers_start: false,
@@ -196,9 +196,10 @@ impl<'a> Connections<'a> {
     ) -> Result<Query<'q>, SqlError> {
         let (cluster, mut failure) = (&self.router.cluster, None);
         queries.sort_by_cached_key(|query| {
-            let open = self.transaction.as_ref();
-            let is_read = open.is_some_and(|open| open.views.read_shards.contains(&query.shard));
-            (!is_read, !self.holds(query.shard), !cluster.is_healthy(catalog, query.shard))
+            let (views, shard) = (self.transaction.as_ref().map(|open| &open.views), query.shard);
+            let has_copies = views.is_some_and(|views| views.has_read_copies(shard));
+            let is_read = views.is_some_and(|views| views.read_shards.contains(&shard));
+            (!has_copies, !is_read, !self.holds(shard), !cluster.is_healthy(catalog, shard))
         });
         for query in queries {
             match self.acquire(catalog, query.shard, variables).await {

@@ -6,7 +6,8 @@
 
 use synod_mysql_wire::{Format, SqlError};
 use synod_sql::{
-    Catalog, Context, MAX_LOOKUP_KEYS, Parent, ParentShards, Plan, Query, ShardId, Statement,
+    Catalog, Context, ForeignKey, MAX_LOOKUP_KEYS, Parent, ParentShards, Plan, Query, ShardId,
+    Statement,
 };
 
 use crate::client::Outcome;
@@ -18,6 +19,14 @@ impl Session<'_> {
     /// Fails if the statement could remove rows that others follow, and no server would prevent that.
     pub async fn check_followers(&mut self, statement: &Statement) -> Result<(), SqlError> {
         let (catalog, mode) = (self.router.cluster.store.catalog(), self.settings.mode);
+        if !self.checks_foreign_keys()
+            && let Some(ForeignKey { name, child, .. }) = statement.indirect_key_to_check(&catalog)
+        {
+            return Err(SqlError::refused(format_args!(
+                "only the foreign key `{name}` keeps the rows of `{child}` with the parents that they follow; \
+                 turn on `foreign_key_checks`"
+            )));
+        }
         for (name, table) in statement.unprotected_followers(&catalog, self.checks_foreign_keys()) {
             let key = mode.quote_name(table.distribution.key().map_or("", AsRef::as_ref));
             let rows = [&*mode.quote_name(name), b" WHERE ", &key, b" IS NOT NULL"].concat();

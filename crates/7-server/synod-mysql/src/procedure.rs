@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use synod_mysql_wire::{SqlError, code};
-use synod_sql::{ProgramNeed, ShardId, TransactionControl, quote_text};
+use synod_sql::{ProgramNeed, ShardId, SnapshotMode, TransactionControl, quote_text};
 
 use crate::client::Outcome;
 use crate::session::Session;
@@ -16,6 +16,7 @@ use crate::transaction::rolled_back;
 impl Session<'_> {
     pub async fn run_program(&mut self, request: Request<'_>) -> Result<Outcome, SqlError> {
         let is_in_transaction = self.shards.transaction.is_some() || !self.settings.autocommit;
+        let modes = [self.shards.snapshot_mode(), self.shards.next_snapshot_mode];
         let mut may_end = false;
         if is_in_transaction && self.shards.uses_xa(ShardId::PRIMARY) {
             may_end = self.shards.client_xa.is_none()
@@ -33,6 +34,10 @@ impl Session<'_> {
         if may_end && has_other_writes {
             self.shards.rollback().await;
             return Err(rolled_back("a procedure cannot commit the writes to other shards"));
+        }
+        // The program may leave this transaction or the next one, and the global mode is right for both.
+        if may_end && modes.contains(&SnapshotMode::Global) {
+            self.shards.begin().snapshot_mode = SnapshotMode::Global;
         }
         // The program's savepoints and the router's would delete each other.
         let catalog = self.router.cluster.store.catalog();

@@ -193,7 +193,7 @@ impl Session<'_> {
                 self.begin_if_needed(request, 1);
                 if self.reads_view(request.statement, &catalog) {
                     if self.opens_view_itself(request.statement, &catalog) {
-                        self.shards.begin().views.pending = Some(query.shard);
+                        Box::pin(self.defer_views(&catalog, query.shard)).await?;
                     } else {
                         Box::pin(self.use_views(request.statement, &catalog, &[query.shard]))
                             .await?;

@@ -5,11 +5,11 @@
 
 use synod_mysql_shards::Row;
 use synod_mysql_wire::{SqlError, code};
-use synod_sql::{Catalog, Characteristics, Kind, ShardId};
+use synod_sql::{Catalog, Changes, Characteristics, Kind, ShardId};
 use synod_sql_store::{PLAIN_COMMIT, ReadViews};
 
 use crate::connections::{Connections, Held};
-use crate::isolation::MAX_DELAY;
+use crate::isolation::{MAX_DELAY, MovedFollowers};
 use crate::session::Session;
 use crate::statement::Request;
 use crate::transaction::rolled_back;
@@ -74,7 +74,11 @@ impl Session<'_> {
         views.discard().await?;
         match shards {
             [_] => views.open().await?,
-            _ => self.router.cluster.store.take_snapshot(&mut views).await?,
+            _ => {
+                let mark = self.router.cluster.store.mark().await?;
+                self.router.cluster.store.take_snapshot(&mut views).await?;
+                self.shards.begin().views.moves = Some(MovedFollowers::after(mark, Changes::NONE));
+            }
         }
         self.shards.begin().views.is_snapshot = true;
         // A rollback to a savepoint from before InnoDB's first read would close the read view.

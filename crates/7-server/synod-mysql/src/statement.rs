@@ -34,9 +34,7 @@ impl Session<'_> {
             return Err(SqlError::new(code::SHARD_UNAVAILABLE, message));
         }
         let change = crate::audit::begin(request.statement);
-        if self.shards.transaction.is_none() {
-            self.shards.snapshot_mode = self.snapshot_mode();
-        }
+        self.shards.next_snapshot_mode = self.snapshot_mode();
         let mut result = self.run_by_kind(request).await;
         if self.shards.may_lack_branch() {
             result = Box::pin(self.end_if_rolled_back(result)).await;

@@ -39,6 +39,7 @@ pub(crate) struct Transaction {
     pub is_started: bool,
     /// With consistent reads: none of the client's statements has used a table in it.
     pub may_take_snapshot: bool,
+    pub snapshot_mode: SnapshotMode,
     pub views: Views,
 }
 
@@ -76,8 +77,14 @@ impl Connections<'_> {
             may_have_locks: false,
             is_started: false,
             may_take_snapshot: true,
+            snapshot_mode: self.next_snapshot_mode,
             views: Views::default(),
         })
+    }
+
+    /// The mode of the open transaction, or else of the next one.
+    pub fn snapshot_mode(&self) -> SnapshotMode {
+        self.transaction.as_ref().map_or(self.next_snapshot_mode, |open| open.snapshot_mode)
     }
 
     /// Whether the shard's branch is an XA branch, or will be one.
@@ -235,7 +242,7 @@ impl Connections<'_> {
         let has_views = self.transaction.as_ref().is_some_and(|open| open.views.are_open());
         let is_later =
             has_views || self.held.iter().any(has_branch) && !name.starts_with(UNIT_SAVEPOINT);
-        let has_all_views = has_views && self.snapshot_mode == SnapshotMode::Global;
+        let has_all_views = has_views && self.snapshot_mode() == SnapshotMode::Global;
         let scripts = Vec::from_iter(self.held.iter().map(|held| match &held.branch {
             Some(it) => savepoint_script(name, is_later && !has_all_views && it.xid.is_some()),
             None => Vec::new(),

@@ -221,6 +221,11 @@ impl Session<'_> {
         } else if !write.is_copied && statement.deletes_rows() {
             branch.tables.deleted |= bits;
         }
+        if let Some(moves) =
+            self.shards.transaction.as_mut().and_then(|open| open.views.moves.as_mut())
+        {
+            moves.record_write(bits);
+        }
     }
 
     /// For `LAST_INSERT_ID(expression)`.

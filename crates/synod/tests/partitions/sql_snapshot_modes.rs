@@ -23,6 +23,11 @@ fn step(id: u32) -> String {
 /// Whether a transaction sees a commit from after its first read on the shard that it reads next.
 fn sees_later_commit(reader: &mut Client, writer: &mut Client) -> bool {
     reader.execute("BEGIN");
+    open_one_sees_later_commit(reader, writer)
+}
+
+/// The same for a transaction that has begun.
+fn open_one_sees_later_commit(reader: &mut Client, writer: &mut Client) -> bool {
     let first = reader.number(step(0));
     writer.execute("UPDATE steps SET n = n + 1");
     let second = reader.number(step(1));
@@ -54,9 +59,64 @@ fn a_session_overrides_its_user_and_a_user_the_database() {
         let shown = if is_per_shard { "per-shard" } else { "global" };
         assert_eq!(reader.text("SELECT @@synod_snapshot"), shown);
     }
+    let unknown = deployment.routers.command(&["snapshots", "global", "--for", "other"]).output();
+    assert!(String::from_utf8_lossy(&unknown.unwrap().stderr).contains("there is no user other"));
     assert_eq!(deployment.sql(&["snapshots"]), "database: per-shard\nuser other: global\n");
     assert_eq!(reader.error("SET synod_snapshot = 'fast'").code, code::WRONG_VALUE);
     assert_eq!(reader.error("SET GLOBAL synod_snapshot = 'global'").code, code::PARSE);
+}
+
+#[test]
+fn a_transaction_gets_the_current_mode_however_the_previous_one_ends() {
+    let Some(deployment) = deploy(1, &[]) else { return };
+    let (mut reader, mut writer) = (deployment.connect(), deployment.connect());
+    writer.execute("CREATE PROCEDURE begin_anew() START TRANSACTION");
+    for restart in ["BEGIN", "COMMIT AND CHAIN", "ROLLBACK AND CHAIN", "CALL begin_anew()"] {
+        for sql in [
+            "SET synod_snapshot = 'per-shard'",
+            "BEGIN",
+            &step(0),
+            "SET synod_snapshot = 'global'",
+            restart,
+        ] {
+            reader.execute(sql);
+        }
+        assert!(!open_one_sees_later_commit(&mut reader, &mut writer), "{restart}");
+    }
+}
+
+#[test]
+fn the_copies_of_a_table_agree_in_the_second_mode() {
+    let Some(deployment) = deploy(1, &[]) else { return };
+    deployment.sql(&["copy", "prices"]);
+    let (mut reader, mut writer) = (deployment.connect(), deployment.connect());
+    writer.execute("CREATE TABLE prices (id INT PRIMARY KEY, price INT)");
+    writer.execute("INSERT INTO prices VALUES (1, 100)");
+    reader.execute("SET synod_snapshot = 'per-shard'");
+    let alone = "SELECT price FROM prices";
+    let joined = "SELECT price FROM prices JOIN steps WHERE steps.id = 1";
+    for sql in ["BEGIN", alone, joined, "COMMIT"] {
+        reader.execute(sql);
+    }
+    let plan = deployment.sql(&["plan", "steps", "--by", "id % 2"]);
+    assert!(plan.contains("1 of 1 sampled transactions read several shards"), "{plan}");
+
+    let scattered = "SELECT MAX(price) FROM prices JOIN steps";
+    for (first, second, is_repeated) in
+        [(alone, joined, false), (alone, scattered, false), (joined, alone, true)]
+    {
+        reader.execute("BEGIN");
+        let price = reader.rows(first);
+        writer.execute("UPDATE prices SET price = price + 1");
+        reader.execute(step(0));
+        let expected = if is_repeated { Ok(price) } else { Err(code::DEADLOCK) };
+        assert_eq!(reader.try_rows(second).map_err(|error| error.code), expected, "{second}");
+        reader.execute("COMMIT");
+    }
+    // An earlier commit is in both snapshots.
+    for sql in ["BEGIN", alone, joined, scattered, "COMMIT"] {
+        reader.execute(sql);
+    }
 }
 
 #[test]

@@ -129,6 +129,12 @@ impl Workload {
         for read in reads {
             with_plan(read, &self.trial, &mut |_, _, plan| match plan {
                 Ok(Plan::Single(query)) => _ = shards.insert(query.shard),
+                // A session prefers a shard that it has read, and otherwise takes the first.
+                Ok(Plan::AnyOf(queries))
+                    if !queries.iter().any(|query| shards.contains(&query.shard)) =>
+                {
+                    shards.extend(queries.first().map(|query| query.shard));
+                }
                 Ok(Plan::Scatter(..) | Plan::Gather(_)) => spans = true,
                 _ => {}
             });

@@ -92,11 +92,21 @@ impl Constant<'_> {
 
     /// A literal of what the column stores, unless the column would convert it.
     pub(super) fn literal(&self, column: &ColumnSchema, mode: SqlMode) -> Option<Vec<u8>> {
-        Some(match self {
-            _ if column.is_integer() => self.integer()?.to_string().into(),
-            Constant::Text(bytes) => quoted("", bytes, mode),
-            Constant::Encoded(name, bytes) => format!("_{name} {}", hex_literal(bytes)).into(),
-            other => hex_literal(other.bytes()?).into(),
+        if column.is_integer() {
+            return Some(self.integer()?.to_string().into());
+        }
+        let bytes = without_dropped_spaces(self.bytes()?, column);
+        let literal = match self {
+            Constant::Text(_) => quoted("", bytes, mode),
+            Constant::Encoded(name, _) => format!("_{name} {}", hex_literal(bytes)).into(),
+            _ => hex_literal(bytes).into(),
+        };
+        Some(match &*column.data_type {
+            // The column pads with zeros, which count in a comparison.
+            "binary" => {
+                [b"CAST(", &*literal, format!(" AS BINARY({}))", column.size()).as_bytes()].concat()
+            }
+            _ => literal,
         })
     }
 
@@ -165,6 +175,20 @@ impl<'a: 'c, 'c> Planner<'a, 'c> {
             _ => return None,
         })
     }
+}
+
+/// `CHAR` drops all trailing spaces, and `VARCHAR` those that do not fit. They count in a `NO PAD` collation.
+fn without_dropped_spaces<'v>(bytes: &'v [u8], column: &ColumnSchema) -> &'v [u8] {
+    let spaces = bytes.iter().rev().take_while(|byte| **byte == b' ').count();
+    let dropped = match (&*column.data_type, column.size().parse()) {
+        ("char", _) => spaces,
+        ("varchar", Ok(size)) => {
+            let length = str::from_utf8(bytes).map_or(bytes.len(), |text| text.chars().count());
+            spaces.min(length.saturating_sub(size))
+        }
+        _ => 0,
+    };
+    &bytes[..bytes.len() - dropped]
 }
 
 /// The character set that is named in what precedes a literal within its expression.

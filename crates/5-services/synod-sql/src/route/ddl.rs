@@ -109,20 +109,17 @@ impl<'a> Planner<'a, '_> {
         if tables.is_empty() && self.statement.kind != Kind::LockTables {
             return Ok(self.on_primary());
         }
-        let implied = self.implied_locks(list);
+        let implied = self.implied_locks(list)?;
         let queries = self.catalog.shards.keys().filter_map(|&shard| {
             let entries = (list.entries.iter().zip(&origins))
                 .filter(|(_, origin)| self.exists_on(list.entries[**origin].table, shard))
                 .map(|(entry, _)| entry);
             entries.clone().next()?;
+            let kept = entries.filter(|entry| !implied.replaces(entry));
+            let all =
+                kept.map(|entry| Fragment::of(entry.span)).chain(implied.on(self.catalog, shard));
             let mut sql = Fragment::of(Span::new(0, list.span.start));
-            sql.text(" ")
-                .append(&Fragment::join(entries.map(|entry| Fragment::of(entry.span)), ", "));
-            for (name, mode) in &implied {
-                if self.catalog.distribution(name).shards().contains(&shard) {
-                    sql.text(", ").append(&Fragment::name(name)).text(*mode);
-                }
-            }
+            sql.text(" ").append(&Fragment::join(all, ", "));
             Some(self.render(sql.text(" ").clauses(list.span.end, self.sql.len() as u32), shard))
         });
         if !list.is_ddl {
@@ -132,38 +129,6 @@ impl<'a> Planner<'a, '_> {
         let related = tables.iter().flat_map(|name| self.related(name)).collect();
         let is_swap = origins.iter().enumerate().any(|(index, origin)| index != *origin);
         Ok(Plan::Ddl(Ddl { tables, statements, renames, related, is_swap, ..Ddl::default() }))
-    }
-
-    /// The further locks that `LOCK TABLES` needs, because a write reads its rows' parents and moves their
-    /// followers.
-    fn implied_locks(self, list: &TableList) -> BTreeMap<String, &'static str> {
-        let (mut implied, mut named, mut written) = (BTreeMap::new(), Vec::new(), Vec::new());
-        for entry in list.entries.iter().filter(|_| self.statement.kind == Kind::LockTables) {
-            let Some((name, _)) = self.catalog.find(self.sql, entry.table) else { continue };
-            let rest = Span::new(entry.table.name.end, entry.span.end).of(self.sql);
-            let rest = String::from_utf8_lossy(rest).to_ascii_lowercase();
-            let words =
-                Vec::from_iter(rest.split(|letter: char| !letter.is_alphabetic() && letter != '_'));
-            let first = words.iter().find(|word| !word.is_empty());
-            // Otherwise the lock is that of an alias.
-            named.extend(
-                matches!(first, Some(&("read" | "write" | "low_priority"))).then_some(name),
-            );
-            written.extend(words.contains(&"write").then_some(name));
-        }
-        while let Some(name) = written.pop() {
-            if let Some(parent) = self.catalog.distribution(name).parent() {
-                implied.insert(name.to_owned(), " WRITE");
-                implied.entry(parent.table.clone()).or_insert(" READ");
-            }
-            for (follower, _) in self.catalog.followers(name) {
-                written.push(follower);
-            }
-        }
-        let exists =
-            |name: &String| self.catalog.tables.get(name).is_some_and(|it| it.schema.is_some());
-        implied.retain(|name, _| exists(name) && !named.contains(&&**name));
-        implied
     }
 
     /// For each entry, the position of the first one for the same table, which may have had another name.

@@ -12,6 +12,7 @@ mod grouping;
 mod insert;
 mod insert_select;
 mod labels;
+mod locks;
 mod migration;
 mod placement;
 mod planner;

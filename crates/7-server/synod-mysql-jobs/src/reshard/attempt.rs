@@ -121,8 +121,10 @@ impl Attempt<'_> {
                         table.is_paused = step == Step::Pause;
                         if step == Step::Publish {
                             table.distribution = moved.to.clone();
-                            // The move has gathered the rows whose shard key is NULL.
-                            table.schema = None;
+                            if !moved.is_in_place {
+                                // The move has gathered the rows whose shard key is NULL.
+                                table.schema = None;
+                            }
                             table.set_schema(moved.new_schema().cloned());
                             table.moved_at = version;
                         }

@@ -26,10 +26,10 @@ pub struct Following {
 }
 
 impl Following {
-    /// `None` unless the table is to follow another.
+    /// `None` unless the table is to follow another, and its rows may change their shards.
     pub fn of(table: &Move, record: &Reshard) -> Result<Option<Self>> {
         let synod_sql::Distribution::Sharded { column, map } = &table.to else { return Ok(None) };
-        let Some(parent) = map.parent() else { return Ok(None) };
+        let Some(parent) = map.parent().filter(|_| !table.is_in_place) else { return Ok(None) };
         let find = |table: &Move, column: &String| {
             let found = table
                 .schema

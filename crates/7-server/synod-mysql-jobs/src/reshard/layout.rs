@@ -26,6 +26,8 @@ pub struct Layout {
     pub insert_list: String,
     /// The targets have another definition.
     pub is_altered: bool,
+    /// A row's target is its source.
+    pub is_in_place: bool,
     /// For the tables that its changes cascade to.
     pub watches: Vec<Watch>,
     /// If the table is to follow another.
@@ -79,7 +81,7 @@ impl Layout {
             }
         }
         let shard_key = match &table.to {
-            Distribution::Sharded { column: name, .. } => {
+            Distribution::Sharded { column: name, .. } if !table.is_in_place => {
                 columns.iter().position(|(column, _)| Some(column) == schema.column(name))
             }
             _ => None,
@@ -93,6 +95,7 @@ impl Layout {
             checksums: sums.map(|sums| format!("CRC32(CONCAT_WS(',', {}))", sums.join(", "))),
             insert_list: names.join(", "),
             is_altered,
+            is_in_place: table.is_in_place,
             columns,
             shard_key,
             watches: Vec::new(),
@@ -134,8 +137,11 @@ impl Layout {
         row[self.shard_key?]
     }
 
-    /// For a table that follows no other. `None` if the row belongs on every target.
-    pub fn owner(&self, row: &[Cell<'_>]) -> Result<Option<ShardId>, SqlError> {
+    /// For a table without `following`. `None` if the row belongs on every target.
+    pub fn owner(&self, row: &[Cell<'_>], source: ShardId) -> Result<Option<ShardId>, SqlError> {
+        if self.is_in_place {
+            return Ok(Some(source));
+        }
         let (Distribution::Sharded { map, .. }, Some(index)) = (&self.to, self.shard_key) else {
             return Ok(None);
         };

@@ -85,15 +85,20 @@ pub async fn check_parents(cluster: &Cluster, record: &Reshard) -> Result<()> {
         for key in
             record.foreign_keys.iter().filter(|key| key.child == *name && key.parent != *name)
         {
-            let Some(referenced) = key.parent_column_for(column) else { continue };
-            let [child, parent, column, referenced] =
-                [name, &key.parent, column, referenced].map(|name| quote_name(name));
+            if key.parent_column_for(column).is_none() {
+                continue;
+            }
+            let [child, parent, column] = [name, &key.parent, column].map(|name| quote_name(name));
+            let equal = key.columns.iter().zip(&key.parent_columns).map(|(column, referenced)| {
+                format!("p.{} = c.{}", quote_name(referenced), quote_name(column))
+            });
             let filled =
                 key.columns.iter().map(|name| format!("c.{} IS NOT NULL AND ", quote_name(name)));
             let select = format!(
                 "SELECT c.{column} FROM {child} c WHERE {}NOT EXISTS \
-                 (SELECT 1 FROM {parent} p WHERE p.{referenced} = c.{column}) LIMIT 1",
-                String::from_iter(filled)
+                 (SELECT 1 FROM {parent} p WHERE {}) LIMIT 1",
+                String::from_iter(filled),
+                Vec::from_iter(equal).join(" AND ")
             );
             for shard in from.shards() {
                 let mut link = Link::open(cluster, shard, Role::Reader).await?;

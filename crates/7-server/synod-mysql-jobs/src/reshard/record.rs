@@ -98,6 +98,9 @@ pub struct Move {
     /// For an `ALTER TABLE`. `schema` is then the definition that it was planned for.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub alteration: Option<Alteration>,
+    /// Each row stays on its shard. The rule would separate those whose key is NULL from their followers.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_in_place: bool,
 }
 
 impl Move {
@@ -110,6 +113,7 @@ impl Move {
             copied: Cursor::Start,
             triggers: Vec::new(),
             alteration: None,
+            is_in_place: false,
         }
     }
 

@@ -31,6 +31,10 @@ pub async fn complete(
             (catalog.distribution(parent).clone(), read_schema(primary, parent).await?);
         record.moves.push(Move { from: from.clone(), schema, ..Move::new(parent.clone(), from) });
     }
+    for table in &mut record.moves {
+        table.is_in_place = table.from.is_same(&table.to)
+            && (table.to.parent().is_some() || catalog.followers(&table.name).next().is_some());
+    }
     put_parents_first(&mut record.moves, &local);
     record.related.clear();
     let mut tables = record.tables();
@@ -51,7 +55,8 @@ pub async fn complete(
                 "the foreign key `{name}` of `{child}` leads to another database; drop it first"
             )),
             (Some(false), Some(true)) => Some(format!(
-                "the foreign key `{name}` of `{child}` refers to a missing table; create `{parent}` first"
+                "the foreign key `{name}` of `{child}` refers to a missing table; create `{parent}` first, or \
+                 `synod sql unshard` the table that is to get that name"
             )),
             _ => key.obstacle(target(child), target(parent)),
         });

@@ -58,10 +58,11 @@ impl<'a> Transfer<'a> {
         };
         self.columns = columns;
         let (mut children, mut children_bytes) = (Vec::new(), 0);
+        let shard = source.shard;
         while let Some(row) = source.connection.read_row().await? {
             self.row_count += 1;
             if self.layout.following.is_none() {
-                let owner = self.layout.owner(&Format::Text.split(&self.columns, row)?)?;
+                let owner = self.layout.owner(&Format::Text.split(&self.columns, row)?, shard)?;
                 self.add(row, owner).await?;
                 continue;
             }

@@ -53,10 +53,14 @@ pub(crate) type LastSample = Arc<tokio::sync::Mutex<Option<Arc<Sample>>>>;
 impl Session<'_> {
     /// False for most statements that cannot open an early view.
     pub fn may_need_sample(&self, statement: &Statement) -> bool {
-        self.shards.snapshot_mode == SnapshotMode::Global
-            && (statement.session_use().is_program
-                || self.awaits_views()
-                    && (self.may_run_stored_program || is_plain_query(statement)))
+        let is_global = self.shards.snapshot_mode() == SnapshotMode::Global;
+        if statement.session_use().is_program {
+            // It may start the next transaction.
+            return is_global || self.shards.next_snapshot_mode == SnapshotMode::Global;
+        }
+        is_global
+            && self.awaits_views()
+            && (self.may_run_stored_program || is_plain_query(statement))
     }
 
     fn awaits_views(&self) -> bool {

@@ -4,9 +4,11 @@
 //! repeated if a commit has come between its shards (`overlap.rs`) or between its steps (`rereads.rs`).
 
 mod binlog;
+mod copies;
 mod costs;
 mod early_view;
 mod leaderless;
+mod moved_followers;
 mod opening;
 mod overlap;
 mod program_reads;
@@ -20,6 +22,7 @@ mod writes;
 pub(crate) use costs::MergeCosts;
 pub(crate) use early_view::LastSample;
 pub(crate) use leaderless::Leaderless;
+pub(crate) use moved_followers::MovedFollowers;
 pub(crate) use overlap::{Attempts, Check, OVERLAPPED};
 pub(crate) use program_reads::KnownReads;
 pub(crate) use reads::{Read, ReadState};

@@ -8,7 +8,7 @@ use synod_mysql_wire::{SqlError, code};
 use synod_sql::{Catalog, Changes, ShardId};
 use synod_sql_store::Mark;
 
-use super::Attempts;
+use super::{Attempts, MovedFollowers};
 use crate::connections::Held;
 use crate::session::Session;
 use crate::snapshot::{OPEN_VIEW, list_unfinished, unfinished_in};
@@ -66,6 +66,7 @@ impl Session<'_> {
             }
             let views = &mut self.shards.begin().views;
             (views.shards, views.disputed) = (shards, disputed.written);
+            views.moves = Some(MovedFollowers::after(baseline.mark, disputed));
             if is_final || !disputed.intersects(needed) || views.shards.len() < 2 {
                 return Ok(());
             }
@@ -81,6 +82,7 @@ impl Session<'_> {
             self.shards.end_branches().await?;
             let open = self.shards.begin();
             (open.characteristics.isolation, open.views.disputed) = (Some("SERIALIZABLE"), 0);
+            open.views.moves = None;
         }
         Ok(())
     }

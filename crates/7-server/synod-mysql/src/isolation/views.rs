@@ -2,7 +2,7 @@
 //!
 //! InnoDB cannot open a view of the past, so the first plain read opens those of all shards (`opening.rs`).
 //! Reads of one shard are always valid. Reads of several fail unless their views opened together. With
-//! [`SnapshotMode::PerShard`], each shard opens its own view, and nothing is checked.
+//! [`SnapshotMode::PerShard`], each shard opens its own view, and only copies are compared (`copies.rs`).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,6 +12,8 @@ use synod_mysql_wire::{SqlError, code};
 use synod_sql::{Catalog, Kind, ShardId, SnapshotMode, Statement};
 use tokio::time::timeout;
 
+use super::MovedFollowers;
+use super::copies::Copies;
 use super::early_view::EarlyView;
 use crate::session::Session;
 use crate::snapshot::REPEATABLE_READ;
@@ -30,9 +32,18 @@ pub(crate) struct Views {
     /// The current statement opens the first view there.
     pub pending: Option<ShardId>,
     pub(super) early: Option<Box<EarlyView>>,
+    /// For views that have opened together.
+    pub moves: Option<Box<MovedFollowers>>,
+    /// For views that have not.
+    pub(super) copies: Option<Box<Copies>>,
 }
 
 impl Views {
+    /// Whether the shard has served a copied table in the per-shard mode.
+    pub fn has_read_copies(&self, shard: ShardId) -> bool {
+        self.copies.as_ref().is_some_and(|copies| copies.read_tables.contains_key(&shard))
+    }
+
     /// After this, only the primary shard can be read.
     pub fn invalidate_others(&mut self) {
         if self.are_open() {
@@ -70,6 +81,15 @@ impl Session<'_> {
     pub fn opens_view_itself(&self, statement: &Statement, catalog: &Catalog) -> bool {
         self.shards.transaction.as_ref().is_some_and(|open| !open.views.are_open())
             && may_wait_before_view(statement, catalog)
+    }
+
+    /// Precedes such a statement.
+    pub async fn defer_views(&mut self, catalog: &Catalog, shard: ShardId) -> Result<(), SqlError> {
+        if self.shards.snapshot_mode() == SnapshotMode::PerShard {
+            self.watch_copies(catalog, &[shard]).await?;
+        }
+        self.shards.begin().views.pending = Some(shard);
+        Ok(())
     }
 
     /// Follows such a statement, even if it has failed.
@@ -124,14 +144,17 @@ impl Session<'_> {
         catalog: &Catalog,
         shards: &[ShardId],
     ) -> Result<(), SqlError> {
+        self.check_moved_followers(statement, catalog).await?;
         let (tables, views) = (statement.table_bits(catalog), &self.shards.begin().views);
         if views.is_snapshot {
             return Ok(());
         }
         let (router, are_open) = (self.router, views.are_open());
-        if self.shards.snapshot_mode == SnapshotMode::PerShard && !self.reads.has_own_transaction {
+        if self.shards.snapshot_mode() == SnapshotMode::PerShard && !self.reads.has_own_transaction
+        {
+            Box::pin(self.watch_copies(catalog, shards)).await?;
             self.shards.begin().views.read_shards.extend(shards);
-            return Ok(());
+            return Box::pin(self.check_copies(statement, catalog, shards)).await;
         }
         if !are_open && catalog.shards.len() > 1 {
             Box::pin(self.open_views(catalog, tables)).await?;

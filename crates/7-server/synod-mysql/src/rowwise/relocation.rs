@@ -10,6 +10,7 @@ use synod_sql::{ForeignKey, Origin, ReferenceAction, RowTable, Sql, Table, quote
 
 use super::change::needs_primary_key;
 use super::steps::{ROW_IS_REFERENCED, Steps, Values};
+use crate::unique::shared_lock;
 
 impl Steps<'_, '_> {
     /// `clauses` select the row. The caller restores the session's settings.
@@ -127,7 +128,13 @@ impl Steps<'_, '_> {
         };
         let (child, condition) =
             (table.mode.quote_name(&key.child), pairs(old).join(&b" AND "[..]));
-        let query = [b"SELECT 1 FROM ", &child[..], b" WHERE ", &condition, b" LIMIT 1 FOR UPDATE"];
+        // `LOCK TABLES` has only a read lock on a child that cannot change.
+        let lock = match key.on_update {
+            ReferenceAction::Restrict => shared_lock(self.catalog),
+            _ => " FOR UPDATE",
+        };
+        let query =
+            [b"SELECT 1 FROM ", &child[..], b" WHERE ", &condition, b" LIMIT 1", lock.as_bytes()];
         if self.select_row(&query).await?.is_none() {
             return Ok(None);
         }

@@ -8,6 +8,7 @@ mod roles;
 mod switch;
 mod users;
 
+pub use client::AuthClient;
 pub use roles::{Roles, grant_prefixes};
 pub use switch::Auth;
 pub use users::Users;

@@ -7,6 +7,7 @@ use synod_mysql_server::{Change, SnapshotMode};
 
 use super::Api;
 use crate::cli::Outcome;
+use crate::cli::auth::AuthClient;
 use crate::cli::connect::Cluster;
 use crate::cli::failure::Failure;
 use crate::cli::output::plain;
@@ -45,6 +46,12 @@ impl Snapshots {
                 Mode::PerShard => Some(SnapshotMode::PerShard),
                 Mode::Default => None,
             };
+            // Without authentication a client may log in with any name, so this is no error.
+            if let Some(user) = self.for_user.as_ref().filter(|_| mode.is_some())
+                && !AuthClient::connect(&self.cluster)?.users().await?.contains(user)
+            {
+                eprintln!("warning: there is no user {}; see `synod users list`", plain(user));
+            }
             api.change(Change::Snapshots { user: self.for_user, mode }).await?;
         }
         let modes = api.full_status().await.map_err(Failure::Failed)?.snapshots;

@@ -3,10 +3,11 @@
 use std::thread::scope;
 
 use serde_json::Value;
+use synod_mysql_wire::code;
 
 use super::script::Pair;
 use crate::sql_resharding::jobs::{assert_cleaned_up, fill, hold, wait_for_job};
-use crate::sql_support::Deployment;
+use crate::sql_support::{Deployment, is_mysql};
 
 const SCHEMA: &str = "
 CREATE TABLE users (id INT PRIMARY KEY)
@@ -185,4 +186,129 @@ CREATE TABLE carriers (id INT PRIMARY KEY)
 ALTER TABLE shipments ADD FOREIGN KEY (carrier) REFERENCES carriers (id)
 ? users: id % 2, shipments: order_id follows orders, carriers: copied
 UPDATE orders SET user = 2
-SELECT shipments.id, user FROM shipments JOIN orders ON orders.id = order_id";
+SELECT shipments.id, user FROM shipments JOIN orders ON orders.id = order_id
+SET foreign_key_checks = 0
+TRUNCATE positions => could lose the parents
+UPDATE positions SET n = 2 => could lose the parents
+INSERT INTO shipments VALUES (3, 10, 9, NULL) => only the foreign key
+UPDATE shipments SET n = 9 => only the foreign key
+UPDATE shipments SET carrier = NULL
+UPDATE orders SET user = 1
+DELETE FROM shipments
+TRUNCATE positions
+SET foreign_key_checks = 1";
+
+/// Order 10 is on the second shard, and order 11 on the first.
+fn split_family(deployment: &Deployment) -> Pair {
+    let mut pair = Pair::new(deployment);
+    pair.run(deployment, SCHEMA);
+    pair.run(deployment, FAMILY);
+    pair
+}
+
+const FAMILY: &str = "
+$ shard users --by id%2 --with orders.user --with items.order_id --with parts.item
+INSERT INTO users VALUES (1), (2), (3)
+INSERT INTO orders VALUES (10, 1), (11, 2), (12, 3)
+INSERT INTO items VALUES ('a', 10), ('b', 11), ('c', 12)
+INSERT INTO parts VALUES (1, 'a'), (2, 'b'), (3, 'c')";
+
+#[test]
+fn a_rewrite_leaves_parents_without_a_key_beside_their_followers() {
+    let Some(deployment) = Deployment::start(1, 1, 2) else { return };
+    let mut pair = split_family(&deployment);
+    for client in [&mut pair.split, &mut pair.plain] {
+        fill(client, "orders", "n + 100, 1", 51_000);
+    }
+    pair.run(&deployment, REWRITES);
+}
+
+/// The first rewrite is an online `ALTER`. In the second, a new follower rewrites its ancestors.
+const REWRITES: &str = "
+DELETE FROM users WHERE id = 3
+ALTER TABLE orders ADD twice INT AS (id * 2) STORED
+SELECT code, user FROM items JOIN orders ON id = order_id
+SELECT id FROM orders WHERE user IS NULL
+DELETE FROM orders WHERE id > 100
+CREATE TABLE notes (id INT PRIMARY KEY, item VARCHAR(9))
+INSERT INTO notes VALUES (1, 'c')
+ALTER TABLE notes ADD FOREIGN KEY (item) REFERENCES items (code)
+SELECT p.id, user FROM parts p JOIN items ON code = item JOIN orders o ON o.id = order_id
+SELECT id, order_id FROM notes JOIN items ON code = item
+SELECT id FROM orders WHERE user IS NULL";
+
+#[test]
+fn a_transaction_never_reads_its_writes_beside_rows_that_have_moved() {
+    let Some(deployment) = Deployment::start(1, 1, 2) else { return };
+    let (mut client, mut mover) = (split_family(&deployment).split, deployment.connect());
+    let read = "SELECT p.id FROM parts p JOIN items ON code = item WHERE order_id = 10";
+    for begin in ["BEGIN", "START TRANSACTION WITH CONSISTENT SNAPSHOT"] {
+        for write in [
+            "UPDATE parts SET id = 7 WHERE id = 1",
+            "DELETE FROM items WHERE code = 'a'",
+            "INSERT INTO parts VALUES (7, 'a')",
+        ] {
+            for moves in [false, true] {
+                client.execute(begin);
+                assert_eq!(client.text(read), "1");
+                if moves {
+                    mover.execute("UPDATE orders SET user = 3 - user WHERE id = 10");
+                }
+                assert_eq!(client.text(read), "1");
+                client.execute(write);
+                let error = client.try_rows(read).err().map(|error| error.code);
+                assert_eq!(error, moves.then_some(code::DEADLOCK), "{begin}; {write}");
+                client.execute("ROLLBACK");
+            }
+        }
+    }
+}
+
+#[test]
+fn rows_move_under_the_table_locks_that_one_server_needs() {
+    let Some(deployment) = Deployment::start(1, 1, 2) else { return };
+    let mut pair = split_family(&deployment);
+    pair.run(&deployment, LOCKED_MOVES);
+    pair.compare_tables();
+}
+
+const LOCKED_MOVES: &str = "
+CREATE TABLE cards (id INT PRIMARY KEY, user INT, FOREIGN KEY (user) REFERENCES users (id))
+INSERT INTO cards VALUES (1, 1)
+LOCK TABLES orders o WRITE
+UPDATE orders o SET user = 2 WHERE id = 10
+LOCK TABLES orders AS orders WRITE, items READ
+UPDATE orders SET user = 1 WHERE id = 11
+LOCK TABLES users WRITE, cards READ
+UPDATE users SET id = 8 WHERE id = 3
+UPDATE users SET id = 6 WHERE id = 1 => 1451
+DELETE FROM cards => 1099
+LOCK TABLES cards c WRITE
+UPDATE cards c SET user = 2
+UNLOCK TABLES
+SELECT code, user FROM items JOIN orders ON id = order_id";
+
+#[test]
+fn a_parent_is_found_by_the_value_that_its_child_stores() {
+    let Some(deployment) = Deployment::start(1, 1, 2) else { return };
+    let mut pair = split_family(&deployment);
+    for (kind, value) in [
+        ("BINARY(4)", "'a'"),
+        ("BINARY(4)", "x'61'"),
+        ("CHAR(4) COLLATE utf8mb4_nopad_bin", "'a '"),
+        ("VARCHAR(2) COLLATE utf8mb4_nopad_bin", "'a   '"),
+    ] {
+        let script = STORED_KEYS.replace("TYPE", kind).replace('@', value);
+        let no_pad = if is_mysql() { "0900" } else { "nopad" };
+        pair.run(&deployment, &script.replace("nopad", no_pad));
+    }
+}
+
+const STORED_KEYS: &str = "
+CREATE TABLE tokens (id TYPE PRIMARY KEY, user INT, FOREIGN KEY (user) REFERENCES users (id))
+CREATE TABLE uses (id INT PRIMARY KEY, token TYPE, FOREIGN KEY (token) REFERENCES tokens (id))
+INSERT INTO tokens VALUES (@, 1)
+INSERT INTO uses VALUES (1, @)
+INSERT IGNORE INTO uses VALUES (2, @)
+SELECT id FROM uses
+DROP TABLE uses, tokens";
