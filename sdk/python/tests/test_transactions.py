@@ -2,6 +2,7 @@
 
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
+from enum import Enum
 from typing import Any
 
 import pytest
@@ -182,3 +183,14 @@ def test_bytes_stay_bytes_and_a_group_goes_on_after_retention(
     assert "group slow had not read" in caplog.text
     with pytest.raises(TypeError):
         table.get(b"1")  # type: ignore[arg-type]
+
+
+def test_a_member_of_an_enum_names_the_same_row_in_every_call(client: Client) -> None:
+    keys: list[Any] = [Enum("Name", {"FEES": "fees"}, type=str).FEES, Enum("Id", {"ONE": 1}, type=int).ONE]  # type: ignore[attr-defined]
+    table = client.table("enums")
+    table.create()
+    for key in keys:
+        table.put(key, 100)
+        client.transact(lambda txn, key=key: txn.put("enums", key, txn.get("enums", key, 0) + 1))  # type: ignore[misc]
+        assert (table.get(key), table.get(key.value)) == (101, 101)
+        assert next(table.scan(key)) == (str(key.value), 101)

@@ -12,6 +12,7 @@ from support import PATIENCE, eventually, lossy_proxy
 
 import synod
 from synod import Client, Run, Scope, Transaction
+from synod.testing import Node
 
 
 @contextmanager
@@ -250,3 +251,33 @@ def test_a_run_waits_in_a_task_group_and_a_timeout_around_a_step_fails_it(endpoi
             await worker
 
     asyncio.run(main())
+
+
+def test_a_step_whose_transaction_cannot_be_encoded_fails_like_any_other(client: Client) -> None:
+    def book(run: Run, _: None) -> str:
+        key: Any = object()
+        try:
+            run.step("issue", lambda txn: txn.put("unencoded", key, 1), attempts=1)
+        except synod.StepFailed as error:
+            run.step("release", lambda _: None)
+            return str(error)
+        return "issued"
+
+    runs = client.workflows("unencoded")
+    with working(runs, book=book):
+        runs.start("book", "r")
+        assert "TypeError" in runs.result("r", timeout=PATIENCE)
+
+
+def test_blocking_calls_notice_that_a_node_has_closed_their_idle_connection(
+    client: Client, leader: Node
+) -> None:
+    runs = client.workflows("reconnect")
+    runs.start("absent", "r")
+    leader.kill()
+    leader.restart()
+    with Client(leader.endpoint, timeout=PATIENCE) as other:
+        other.workflows("reconnect").get("r")
+    # A retry is not repeated, so on the old connection its outcome would be unknown.
+    with pytest.raises(synod.Error, match="only a failed or waiting run"):
+        runs.retry("r")

@@ -17,6 +17,7 @@ from ._errors import ChannelClosed, LeaseLost
 from ._loop import background_loop, blocking, run
 from ._transaction import TaskOptions, _Effects
 from .aio._indexes import IndexScan, IndexScanOptions, IndexValue
+from .aio._inline import run_inline
 from .aio._run import Raised, StepOptions, is_interruption, value_of
 from .aio._scan import Scan, ScanOptions
 from .aio._scope import Runs
@@ -180,10 +181,10 @@ class Run:
     def __init__(self, run: aio.Run) -> None:
         self._aio, self.id = run, run.id
 
-    sleep = blocking(aio.Run.sleep)
-    receive = blocking(aio.Run.receive)
-    child = blocking(aio.Run.child)
-    join = blocking(aio.Run.join)
+    sleep = blocking(aio.Run.sleep, inline=True)
+    receive = blocking(aio.Run.receive, inline=True)
+    child = blocking(aio.Run.child, inline=True)
+    join = blocking(aio.Run.join, inline=True)
 
     def step(self, name: str, function: Callable[[Scope], object], **options: Unpack[StepOptions]) -> Any:
         """Runs a function until it succeeds, and returns its result as it is stored in JSON.
@@ -195,7 +196,7 @@ class Run:
         while outcome is None:
             scope = aio.Scope(self._aio._transport)
             result = _result_of(function, Scope(scope))
-            outcome = run(self._aio._report(name, scope, result, options, conflicts))
+            outcome = run_inline(self._aio._report(name, scope, result, options, conflicts))
             conflicts += 1
         return value_of(name, outcome)
 
@@ -206,14 +207,14 @@ class Workflows:
     def __init__(self, workflows: aio.Workflows) -> None:
         self._aio = workflows
 
-    start = blocking(aio.Workflows.start)
-    signal = blocking(aio.Workflows.signal)
-    result = blocking(aio.Workflows.result)
-    cancel = blocking(aio.Workflows.cancel)
-    retry = blocking(aio.Workflows.retry)
-    get = blocking(aio.Workflows.get)
-    runs = blocking(aio.Workflows.runs)
-    set_schedule = blocking(aio.Workflows.set_schedule)
+    start = blocking(aio.Workflows.start, inline=True)
+    signal = blocking(aio.Workflows.signal, inline=True)
+    result = blocking(aio.Workflows.result, inline=True)
+    cancel = blocking(aio.Workflows.cancel, inline=True)
+    retry = blocking(aio.Workflows.retry, inline=True)
+    get = blocking(aio.Workflows.get, inline=True)
+    runs = blocking(aio.Workflows.runs, inline=True)
+    set_schedule = blocking(aio.Workflows.set_schedule, inline=True)
 
     def work(
         self,
@@ -228,9 +229,9 @@ class Workflows:
             raise TypeError("an async function needs synod.aio.Client")
 
         def handle(task: Task) -> None:
-            if resumed := run(aio.Run._resume(self._aio._transport, task)):
+            if resumed := run_inline(aio.Run._resume(self._aio._transport, task)):
                 function, payload = function_of(resumed, functions), resumed._resumed["payload"]
-                run(resumed._end(_result_of(lambda: function(Run(resumed), json.loads(payload)))))
+                run_inline(resumed._end(_result_of(lambda: function(Run(resumed), json.loads(payload)))))
 
         Queue(self._aio._queue).work(handle, slots=slots, ttl=ttl, stop=stop)
 

@@ -2,6 +2,7 @@
 
 import base64
 import json
+from enum import Enum
 from typing import Any
 from urllib.parse import quote
 
@@ -23,6 +24,13 @@ def encode(value: object) -> str | Fields:
 
 def encode_key(key: Key | bytes) -> str | Fields:
     return encode(bytes(key)) if isinstance(key, bytes | bytearray | memoryview) else str(key)
+
+
+def plain[T](key: T) -> T | Key:
+    """The value of an enum's member that is also a `str` or an `int`. JSON has that, and `str` its name."""
+    if isinstance(key, Enum) and isinstance(key, str | int):
+        return str.__str__(key) if isinstance(key, str) else int(key)
+    return key
 
 
 def to_bytes(value: str | Fields) -> bytes:

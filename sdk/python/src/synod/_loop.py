@@ -8,6 +8,8 @@ import threading
 from collections.abc import Callable, Coroutine
 from typing import Any, Concatenate
 
+from .aio._inline import run_inline
+
 # By process ID, because a forked child does not inherit the thread.
 _loops: dict[int, asyncio.AbstractEventLoop] = {}
 
@@ -33,12 +35,15 @@ def run[T](coroutine: Coroutine[Any, Any, T]) -> T:
 
 
 def blocking[**P, T](
-    method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]],
+    method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]], *, inline: bool = False
 ) -> Callable[Concatenate[Any, P], T]:
-    """A method with the same signature that calls `method` on `self._aio` and waits for it."""
+    """A method with the same signature that calls `method` on `self._aio` and waits for it.
+
+    With `inline`, it runs on the caller's thread, and may only send requests and pause.
+    """
 
     @functools.wraps(method)
     def call(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return run(method(self._aio, *args, **kwargs))
+        return (run_inline if inline else run)(method(self._aio, *args, **kwargs))
 
     return call

@@ -1,11 +1,17 @@
 """HTTP/1.1 connections to one node. The standard library has no HTTP client for asyncio."""
 
 import asyncio
+import os
 import ssl
 import time
 from collections import deque
+from contextlib import suppress
 from dataclasses import dataclass
+from typing import cast
 from urllib.parse import urlsplit
+
+from ._blocking_socket import BlockingSocket
+from ._inline import is_inline
 
 DEFAULT_PORT = 2379
 MAX_IDLE_CONNECTIONS = 64
@@ -15,12 +21,12 @@ MAX_IDLE_SECONDS = 30
 
 @dataclass
 class Connection:
-    reader: asyncio.StreamReader
-    writer: asyncio.StreamWriter
+    reader: asyncio.StreamReader | BlockingSocket
+    writer: asyncio.StreamWriter | BlockingSocket
     idle_since: float = 0
 
     def close(self) -> None:
-        self.writer.transport.abort()
+        (self.writer if isinstance(self.writer, BlockingSocket) else self.writer.transport).abort()
 
     async def read_response(self) -> tuple[int, bytes]:
         head = await self.reader.readuntil(b"\r\n\r\n")
@@ -62,16 +68,23 @@ class Endpoint:
         self._host, self._port = url.hostname, url.port or DEFAULT_PORT
         self._tls = (tls or ssl.create_default_context()) if url.scheme == "https" else None
         self._pools: dict[asyncio.AbstractEventLoop, deque[Connection]] = {}
+        # By process ID. All threads share them.
+        self._inline_pools: dict[int, deque[Connection]] = {}
         self._is_closed = False
 
     async def connect(self) -> Connection:
-        while self._idle:
-            connection = self._idle.pop()
-            is_recent = time.monotonic() - connection.idle_since < MAX_IDLE_SECONDS
-            if is_recent and not connection.reader.at_eof() and not connection.writer.is_closing():
-                return connection
-            connection.close()
-        return Connection(*await asyncio.open_connection(self._host, self._port, ssl=self._tls))
+        return self._reuse() or Connection(
+            *await asyncio.open_connection(self._host, self._port, ssl=self._tls)
+        )
+
+    def connect_inline(self, connect_seconds: float, seconds: float) -> Connection:
+        """Its reads and writes block, and time out `seconds` from now."""
+        deadline, connection = time.monotonic() + seconds, self._reuse()
+        if connection is None:
+            new = BlockingSocket(self._host, self._port, self._tls, connect_seconds)
+            connection = Connection(new, new)
+        cast("BlockingSocket", connection.reader).deadline = deadline
+        return connection
 
     async def exchange(self, connection: Connection, request: bytes) -> tuple[int, bytes]:
         try:
@@ -81,22 +94,42 @@ class Endpoint:
             connection.close()
             raise
         connection.idle_since = time.monotonic()
-        self._idle.append(connection)
-        if self._is_closed or len(self._idle) > MAX_IDLE_CONNECTIONS:
-            self._idle.popleft().close()
+        idle = self._idle
+        idle.append(connection)
+        if self._is_closed or len(idle) > MAX_IDLE_CONNECTIONS:
+            with suppress(IndexError):  # Other threads have taken them.
+                idle.popleft().close()
         return response
 
     def close(self) -> None:
         self._is_closed = True
-        while self._idle:
-            self._idle.pop().close()
+        for idle in (self._idle, *self._inline_pools.values()):
+            while connection := _pop(idle):
+                connection.close()
+
+    def _reuse(self) -> Connection | None:
+        while connection := _pop(self._idle):
+            is_recent = time.monotonic() - connection.idle_since < MAX_IDLE_SECONDS
+            if is_recent and not connection.writer.is_closing() and not connection.reader.at_eof():
+                return connection
+            connection.close()
+        return None
 
     @property
     def _idle(self) -> deque[Connection]:
         """A connection belongs to one event loop. A forked child or another `asyncio.run` has its own."""
+        if is_inline():
+            return self._inline_pools.setdefault(os.getpid(), deque())
         loop = asyncio.get_running_loop()
         if (pool := self._pools.get(loop)) is None:
             pool = deque()
             live = {other: idle for other, idle in self._pools.items() if not other.is_closed()}
             self._pools = live | {loop: pool}
         return pool
+
+
+def _pop(idle: deque[Connection]) -> Connection | None:
+    try:
+        return idle.pop()
+    except IndexError:
+        return None

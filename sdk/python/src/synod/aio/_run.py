@@ -21,6 +21,7 @@ from .._errors import (
     is_transient,
 )
 from .._transaction import _Effects
+from ._inline import pause
 from ._scope import MAX_CONFLICT_PAUSE_SECONDS, Scope
 from ._transport import Effect, Transport, log
 from ._worker import MAX_ERROR_CHARACTERS, Task
@@ -197,11 +198,13 @@ class Run:
             if is_transient(error):
                 self._interrupt(error)
             return await self._outcome("step", **fields, error=str(error))
+        except (TypeError, ValueError) as error:  # The transaction cannot be encoded, so nothing was sent.
+            return await self._outcome("step", **fields, error=_printable(str(Raised(error))))
         if outcome["state"] != "conflict":
             return self._accept(outcome)
         if conflicts >= MAX_CONFLICTS:
             return await self._outcome("step", **fields, error="the rows that it reads have kept changing")
-        await asyncio.sleep(random.uniform(0, min(2**conflicts / 500, MAX_CONFLICT_PAUSE_SECONDS)))
+        await pause(random.uniform(0, min(2**conflicts / 500, MAX_CONFLICT_PAUSE_SECONDS)))
         return None
 
     async def _outcome(self, action: str, /, **fields: object) -> Fields:
@@ -209,6 +212,8 @@ class Run:
             return self._accept(await self._call(action, **fields))
         except Error as error:
             self._interrupt(error)
+        except (TypeError, ValueError) as error:
+            self._interrupt(Invalid(_printable(f"a call of the run cannot be encoded: {error}"), "invalid"))
 
     def _accept(self, outcome: Fields) -> Fields:
         if outcome["state"] == "suspended":

@@ -4,7 +4,7 @@ import sys
 from typing import Any, Literal, TypedDict
 from urllib.parse import parse_qsl, quote, urlencode
 
-from .._encoding import Fields, Key, decode, given, to_bytes
+from .._encoding import Fields, Key, decode, given, plain, to_bytes
 from .._errors import Invalid
 from ._transport import Effect, Transport
 
@@ -25,10 +25,10 @@ class Scan:
     ) -> None:
         if unknown := options.keys() - ScanOptions.__annotations__.keys():
             raise TypeError(f"unknown options: {', '.join(sorted(unknown))}")
-        self._transport, self._path = transport, path
+        self._transport, self._path, start, end = transport, path, plain(start), plain(end)
         self.rows_left = given(**options).get("limit", sys.maxsize)
         reverse = "true" if options.get("reverse") else None
-        newer = given(prefix=options.get("prefix"), bounds=options.get("bounds"), reverse=reverse)
+        newer = given(prefix=plain(options.get("prefix")), bounds=options.get("bounds"), reverse=reverse)
         # A node of 0.3.0 has no cursor.
         self._cursor_name = "cursor" if newer else "from"
         self._query = given(**{"from": start}, to=end, **newer)
@@ -36,7 +36,7 @@ class Scan:
 
     def selection(self) -> Fields:
         """The same scan in a transaction's condition, with its keys spelled as in the query."""
-        keys = {name: key for name, key in self._selection.items() if name in ("from", "to", "prefix")}
+        keys = {name: plain(key) for name, key in self._selection.items() if name in ("from", "to", "prefix")}
         return self._selection | dict(parse_qsl(urlencode(keys), keep_blank_values=True))
 
     async def next_page(self, raw: bool) -> list[tuple[str, Any]]:

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any, Unpack
 
-from .._encoding import Fields, Key, decode, path, to_bytes
+from .._encoding import Fields, Key, decode, path, plain, to_bytes
 from .._errors import ConditionFailed, Error, Invalid, is_transient
 from .._transaction import Transaction, _Effects
 from ._scan import Scan, ScanOptions
@@ -31,7 +31,7 @@ class Scope(_Effects):
     async def get(self, table: str, key: Key, default: object = None, *, raw: bool = False) -> Any:
         """Sees this run's own writes, and otherwise the same value each time."""
         path(key)  # This refuses bytes, of which `str` would make another key.
-        stored = await self._stored(table, str(key))
+        stored = await self._stored(table, str(plain(key)))
         return default if stored is None else decode(stored, raw)
 
     async def scan(
@@ -51,7 +51,7 @@ class Scope(_Effects):
             raise Invalid(f"a function must scan table {table} before it writes to it", "invalid")
         if isinstance(end, int) and not isinstance(start, str):
             options["bounds"] = options.get("bounds") or "id"
-        scan = Scan(self._transport, path("tables", table), start, end, options)
+        scan = Scan(self._transport, path("tables", plain(table)), start, end, options)
         found: list[tuple[str, bytes]] = []
         while scan.rows_left:
             with self._noting_outage():
@@ -83,14 +83,16 @@ class Scope(_Effects):
     async def _stored(self, table: str, key: str) -> bytes | None:
         for write in reversed(self._steps.get("write", [])):
             if write["table"] == table and "add" in write:
-                if str(write["add"]) == key:
+                if str(plain(write["add"])) == key:
                     raise Invalid("a function cannot read a row after it has added to it", "invalid")
                 continue
-            if write["table"] == table and str(write.get("put", write.get("delete"))) == key:
+            if write["table"] == table and str(plain(write.get("put", write.get("delete")))) == key:
                 return to_bytes(write["value"]) if "put" in write else None
         if (table, key) not in self._read:
             with self._noting_outage():
-                self._read.setdefault((table, key), await Table(self._transport, table).get(key, raw=True))
+                self._read.setdefault(
+                    (table, key), await Table(self._transport, str(plain(table))).get(key, raw=True)
+                )
         return self._read[table, key]
 
     @contextmanager

@@ -16,6 +16,7 @@ from .._encoding import Fields, to_json
 from .._environment import load_tls, read_settings
 from .._errors import Error, Invalid, OutcomeUnknown, Unavailable, from_response
 from .._trace import current_traceparent
+from . import _inline
 from ._compatibility import for_older_node
 from ._http import Endpoint
 
@@ -103,7 +104,7 @@ class Transport:
             except Error as error:
                 error.may_have_happened = may_have_happened
                 raise
-            await asyncio.sleep(random.uniform(pause / 2, pause))
+            await _inline.pause(random.uniform(pause / 2, pause))
             pause = min(2 * pause, MAX_PAUSE_SECONDS)
 
     def close(self) -> None:
@@ -120,13 +121,18 @@ class Transport:
         if traceparent := current_traceparent():
             head += f"traceparent: {traceparent}\r\n"
         request = f"{head}content-length: {len(content)}\r\n\r\n".encode() + content
-        connection, started = None, asyncio.get_running_loop().time()
+        connection, connect_seconds = None, min(seconds, CONNECT_SECONDS)
         try:
-            async with asyncio.timeout(min(seconds, CONNECT_SECONDS)) as limit:
-                connection = await node.connect()
-                if not limit.expired():
-                    limit.reschedule(started + seconds)
+            if _inline.is_inline():
+                connection = node.connect_inline(connect_seconds, seconds)
                 status, body = await node.exchange(connection, request)
+            else:
+                started = asyncio.get_running_loop().time()
+                async with asyncio.timeout(connect_seconds) as limit:
+                    connection = await node.connect()
+                    if not limit.expired():
+                        limit.reschedule(started + seconds)
+                    status, body = await node.exchange(connection, request)
             if status == 401 and "authorization:" not in self._headers:
                 refusal = from_response(status, body)
                 refusal.add_note("pass user= and password=, or set SYNOD_USER and pass no endpoints")
