@@ -14,6 +14,7 @@ mod fields;
 mod history;
 mod key_text;
 mod layout;
+mod page_runtime;
 mod pages;
 mod peers;
 mod permissions;

@@ -32,6 +32,7 @@ use tokio::time::timeout;
 
 use super::error::PageError;
 use super::fields::Fields;
+use super::page_runtime::PageRuntime;
 use super::request::PageRequest;
 use super::sampler::Sampler;
 use super::section::{Route, Section, menu};
@@ -61,6 +62,7 @@ pub(super) struct Console {
     pub sampler: Arc<Sampler>,
     logins: Logins,
     permits: Arc<Semaphore>,
+    runtime: PageRuntime,
     max_form_bytes: usize,
 }
 
@@ -113,6 +115,7 @@ pub fn routes(context: &Context) -> io::Result<Router> {
         sampler,
         logins: Logins::new(context.passwords.clone()),
         permits: Arc::new(Semaphore::new(MAX_CONCURRENT_PAGES)),
+        runtime: PageRuntime::default(),
         // In a form a byte may take three.
         max_form_bytes: 3 * context.max_request_bytes,
     });
@@ -187,13 +190,12 @@ impl Console {
         let work = move || {
             let _permit = permit;
             let query = request.uri.query().unwrap_or_default();
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-            let Ok(runtime) = runtime else {
+            let Ok(runtime) = self.runtime.handle() else {
                 return drop(answer.send(Err(RequestError::Overloaded.into())));
             };
             runtime.block_on(async {
                 tokio::select! {
-                    made = self.handle(&endpoint, who, query, form) => drop(answer.send(made)),
+                    made = self.clone().handle(&endpoint, who, query, form) => drop(answer.send(made)),
                     () = answer.closed() => {}
                 }
             });

@@ -36,6 +36,21 @@ struct Unsent {
     size_bytes: usize,
 }
 
+/// The duty to send the calls to one leader. A runtime that ends drops it before it has run.
+struct Flush {
+    combiner: Arc<Combiner>,
+    /// `None` once it has taken its calls.
+    leader: Option<(NodeId, GroupId)>,
+}
+
+impl Drop for Flush {
+    fn drop(&mut self) {
+        if let Some(leader) = self.leader {
+            lock(&self.combiner.unsent).remove(&leader);
+        }
+    }
+}
+
 /// Counts a write as in flight until it is dropped.
 struct InFlight(Arc<Combiner>);
 
@@ -46,7 +61,7 @@ impl Drop for InFlight {
 }
 
 impl Router {
-    /// Sends a command to one node, after those of earlier calls. The partition must not defer its result.
+    /// Sends a command to one node, after those of earlier calls. Its result must be small, and not deferred.
     pub(super) fn send_write(
         &self,
         node: NodeId,
@@ -62,8 +77,10 @@ impl Router {
         } else {
             let (caller, result) = oneshot::channel();
             add(unsent.entry((node, group)).or_default(), command, caller);
+            drop(unsent);
             if is_first {
-                tokio::spawn(self.combiner.clone().flush(handle.clone(), node, group));
+                let flush = Flush { combiner: self.combiner.clone(), leader: Some((node, group)) };
+                tokio::spawn(flush.run(handle.clone(), node, group));
             }
             Either::Right(async { result.await.unwrap_or(Err(CallError::Unknown)) })
         };
@@ -74,11 +91,11 @@ impl Router {
     }
 }
 
-impl Combiner {
-    async fn flush(self: Arc<Self>, handle: NodeHandle, node: NodeId, group: GroupId) {
+impl Flush {
+    async fn run(mut self, handle: NodeHandle, node: NodeId, group: GroupId) {
         let can_combine =
-            self.can_combine.load(Relaxed) || has_format(&handle, FormatVersion::V6).await;
-        self.can_combine.store(can_combine, Relaxed);
+            self.combiner.can_combine.load(Relaxed) || has_format(&handle, FormatVersion::V6).await;
+        self.combiner.can_combine.store(can_combine, Relaxed);
         let start = |Unsent { mut commands, callers, .. }| {
             let call = match commands.len() {
                 1 => LeaderCall::Write(commands.swap_remove(0)),
@@ -88,7 +105,8 @@ impl Combiner {
             async { distribute(reply.await, callers) }
         };
         let replies = {
-            let mut unsent = lock(&self.unsent);
+            let mut unsent = lock(&self.combiner.unsent);
+            self.leader = None;
             let calls = unsent.remove(&(node, group)).unwrap_or_default().into_iter();
             match can_combine {
                 true => Vec::from_iter(calls.map(start)),

@@ -76,7 +76,11 @@ impl Router {
         match self.change_queue(change.delete(unsettled_key(queue))).await {
             // Workers must be able to empty a full disk. A later claim settles the queue.
             Err(TableError::NoRoom) => Ok(true),
-            Ok(false) => Err(TableError::Unavailable(CHANGED.into())),
+            // Usually another worker has settled it.
+            Ok(false) => {
+                let layout = self.queue_layout(queue).await?;
+                Ok(layout.partitioned().is_some_and(|now| now.is_settled && now.moving.is_none()))
+            }
             result => result,
         }
     }

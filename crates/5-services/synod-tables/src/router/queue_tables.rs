@@ -84,11 +84,13 @@ impl Router {
         table: &Table,
         call: LeaderCall,
     ) -> Result<Vec<Status>> {
-        let ask =
-            async |group| match self.call_queue_group(&table.name, group, call.clone()).await? {
-                Answer::Status(status) => Ok(status),
-                _ => Err(TableError::unexpected()),
-            };
+        let ask = async |group| match self
+            .call_queue_group(&table.name, group, call.clone(), false)
+            .await?
+        {
+            Answer::Status(status) => Ok(status),
+            _ => Err(TableError::unexpected()),
+        };
         let calls = Vec::from_iter(table.partitions.iter().map(|own| ask(own.group)));
         try_join_all(calls).await
     }

@@ -38,6 +38,16 @@ pub(super) struct QueueCache {
     added_at: Mutex<BTreeMap<String, Instant>>,
 }
 
+#[derive(Clone, Copy, PartialEq)]
+enum CallKind {
+    /// It adds tasks without a look at the queue's keys, and has a small result.
+    Submission,
+    /// Any other write with a small result.
+    Small,
+    /// Its result may contain tasks.
+    Other,
+}
+
 impl QueueCache {
     pub fn creating(&self, queue: &str) -> impl Future<Output = OwnedMutexGuard<()>> + use<> {
         let mut all = lock(&self.creating);
@@ -136,7 +146,7 @@ impl Router {
             };
             let now_ms = self.clock().wait().await?.as_millis() as u64;
             let call = LeaderCall::Write(Command::Add { tasks, submitted_ms, now_ms }.to_bytes());
-            match self.call_by_index(&table, partition, call, false).await {
+            match self.call_by_index(&table, partition, call, CallKind::Small).await {
                 Ok(Answer::Closed) | Err(TableError::NoSuchTable(_)) => {
                     Box::pin(self.on_closed_queue(queue)).await?;
                     context.backoff(BEING_MOVED).await?;
@@ -183,16 +193,19 @@ impl Router {
         if let Command::Submit { tasks, .. } | Command::SubmitIndexed { tasks, .. } = &command {
             self.check_queue_quota(queue, size_of_tasks(tasks)).await?;
         }
-        let adds_tasks = matches!(command, Command::Submit { .. } | Command::SubmitIndexed { .. });
+        let kind = match command {
+            Command::Submit { .. } | Command::SubmitIndexed { .. } => CallKind::Submission,
+            Command::End(_) | Finish { .. } => CallKind::Small,
+            _ => CallKind::Other,
+        };
         let call = LeaderCall::Write(command.to_bytes());
-        let answer =
-            match self.call_by_index(&queue_table(queue), partition, call, adds_tasks).await {
-                // `Nothing` would tell the importer that the partition has the task.
-                Err(TableError::NoSuchTable(_)) if matches!(command, Import { .. }) => {
-                    return Err(TableError::Unavailable(BEING_MOVED.into()));
-                }
-                answer => answer?,
-            };
+        let answer = match self.call_by_index(&queue_table(queue), partition, call, kind).await {
+            // `Nothing` would tell the importer that the partition has the task.
+            Err(TableError::NoSuchTable(_)) if matches!(command, Import { .. }) => {
+                return Err(TableError::Unavailable(BEING_MOVED.into()));
+            }
+            answer => answer?,
+        };
         if is_current && matches!(command, Command::Retry { .. } | Import { .. }) {
             self.wake_workers(queue);
         }
@@ -275,7 +288,7 @@ impl Router {
             _ => {}
         }
         let call = LeaderCall::Read(query.to_bytes());
-        self.call_by_index(&queue_table(queue), partition, call, false).await
+        self.call_by_index(&queue_table(queue), partition, call, CallKind::Other).await
     }
 
     /// The usual way to find a step's task: it is running in a partition with features, which this router
@@ -363,13 +376,21 @@ impl Router {
         name: &str,
         index: u32,
         call: LeaderCall,
-        adds_tasks: bool,
+        kind: CallKind,
     ) -> Result<Answer> {
         let (mut table, mut is_fresh) = (self.retry_context(name).table().await?, false);
         loop {
-            let is_usable = !adds_tasks || self.is_queue_published(&table).await?;
+            let is_usable = kind != CallKind::Submission || self.is_queue_published(&table).await?;
             let result = match table.partitions.get(index as usize).filter(|_| is_usable) {
-                Some(partition) => self.call_queue_group(name, partition.group, call.clone()).await,
+                Some(partition) => {
+                    self.call_queue_group(
+                        name,
+                        partition.group,
+                        call.clone(),
+                        kind != CallKind::Other,
+                    )
+                    .await
+                }
                 None => Err(TableError::NoSuchTable(name.into())),
             };
             if is_fresh || !matches!(result, Err(TableError::NoSuchTable(_))) {
@@ -401,10 +422,11 @@ impl Router {
         name: &str,
         group: GroupId,
         call: LeaderCall,
+        may_combine: bool,
     ) -> Result<Answer> {
         let mut wait = LockWait::new(self.retry_context(name), group);
         loop {
-            let answer = self.call_partition(name, group, call.clone()).await?;
+            let answer = self.call_partition_with(name, group, call.clone(), may_combine).await?;
             match Answer::from_bytes(answer).map_err(|_| TableError::unexpected())? {
                 Answer::Locked(holder) => Box::pin(wait.pause(holder)).await?,
                 answer => return Ok(answer),

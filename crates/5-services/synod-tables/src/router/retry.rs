@@ -21,13 +21,14 @@ pub(crate) struct RetryContext<'a> {
     pub(super) router: &'a Router,
     pub(super) name: &'a str,
     pub(super) started_at: Instant,
-    /// Its write may wait in a partition's line, so it cannot share a call with others.
-    pub(super) is_in_line: bool,
+    /// A write may share its call with others. Its result must be small, because all results share one frame,
+    /// and must not be deferred.
+    pub(super) may_combine: bool,
 }
 
 impl Router {
     pub(crate) fn retry_context<'a>(&'a self, name: &'a str) -> RetryContext<'a> {
-        RetryContext { router: self, name, started_at: Instant::now(), is_in_line: false }
+        RetryContext { router: self, name, started_at: Instant::now(), may_combine: false }
     }
 
     pub(crate) async fn call(&self, node: NodeId, call: Call) -> CallResult {
@@ -89,8 +90,14 @@ impl RetryContext<'_> {
         );
         let time_ms = self.router.request_time_ms(command.needs_time()).await?;
         let call = LeaderCall::Write(Timed::encode(time_ms, command));
-        let is_in_line = matches!(command, Command::InLine(_));
-        RetryContext { is_in_line, ..self }.call_rows(group, call, at_most_once).await
+        let may_combine = match command.txn() {
+            Some(txn) => txn.reads.is_empty(),
+            None => matches!(
+                command,
+                Command::Decide { .. } | Command::CommitAll(_) | Command::Forget(_)
+            ),
+        };
+        RetryContext { may_combine, ..self }.call_rows(group, call, at_most_once).await
     }
 
     /// Like `write`, answers `Moved` for a group that the table no longer has.
@@ -139,7 +146,7 @@ impl RetryContext<'_> {
                 },
             };
             let result = match call.clone() {
-                LeaderCall::Write(command) if !self.is_in_line => {
+                LeaderCall::Write(command) if self.may_combine => {
                     self.router.send_write(node, group, command).await
                 }
                 call => self.router.call(node, Call::Leader { group, call }).await,

@@ -301,8 +301,20 @@ impl Router {
         group: GroupId,
         call: LeaderCall,
     ) -> Result<Bytes, TableError> {
+        self.call_partition_with(table, group, call, false).await
+    }
+
+    /// The same, for a write that may share its call with others because its result is small.
+    pub(super) async fn call_partition_with(
+        &self,
+        table: &str,
+        group: GroupId,
+        call: LeaderCall,
+        may_combine: bool,
+    ) -> Result<Bytes, TableError> {
         let at_most_once = !matches!(call, LeaderCall::Read(_));
-        match Box::pin(self.retry_context(table).call_leader(group, call, at_most_once)).await? {
+        let context = super::RetryContext { may_combine, ..self.retry_context(table) };
+        match Box::pin(context.call_leader(group, call, at_most_once)).await? {
             Some(Outcome::Answer(answer)) => Ok(answer),
             Some(_) => Err(TableError::unexpected()),
             None => Err(TableError::NoSuchTable(table.into())),

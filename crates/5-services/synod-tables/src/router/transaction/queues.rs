@@ -134,7 +134,8 @@ impl Router {
         let (now_ms, mut calls) = (self.clock().now_ms(), Vec::new());
         for ((table, group), part) in &plan.parts {
             let command = Command::Prepare { id, part: part.clone(), now_ms };
-            calls.push(self.call_partition(table, *group, LeaderCall::Write(command.to_bytes())));
+            let call = LeaderCall::Write(command.to_bytes());
+            calls.push(self.call_partition_with(table, *group, call, true));
         }
         for ((table, group), answer) in plan.parts.keys().cloned().zip(join_all(calls).await) {
             let answer = match answer {
