@@ -51,6 +51,22 @@ pub fn fit_to_node_budget(budget_bytes: u64) {
     }
 }
 
+/// Starts a thread that returns freed memory to the system. mimalloc does that only while more memory is
+/// being freed, so an idle node would keep what its last burst of writes has used.
+pub fn give_back_when_idle() -> std::io::Result<()> {
+    #[cfg(feature = "mimalloc")]
+    std::thread::Builder::new().name("synod-memory".into()).spawn(|| {
+        loop {
+            std::thread::sleep(COLLECT_INTERVAL);
+            mimalloc_option::collect();
+        }
+    })?;
+    Ok(())
+}
+
+#[cfg(feature = "mimalloc")]
+const COLLECT_INTERVAL: std::time::Duration = std::time::Duration::from_secs(5);
+
 const SMALL_NODE_BYTES: u64 = 1 << 30;
 
 /// Purging early saves about 60 MB, but the event loop then spends most of a bulk load in page faults.
@@ -100,7 +116,9 @@ mod limits {
 mod mimalloc_option {
     use std::ffi::{c_int, c_void};
 
-    use libmimalloc_sys::{mi_option_purge_delay, mi_option_set, mi_option_t, mi_register_error};
+    use libmimalloc_sys::{
+        mi_collect, mi_option_purge_delay, mi_option_set, mi_option_t, mi_register_error,
+    };
 
     /// For how many milliseconds freed memory is kept.
     pub const PURGE_DELAY: mi_option_t = mi_option_purge_delay;
@@ -108,6 +126,12 @@ mod mimalloc_option {
     pub fn set(option: mi_option_t, value: i32) {
         // SAFETY: any thread may set an option at any time; a number that names none is refused.
         unsafe { mi_option_set(option, value.into()) };
+    }
+
+    /// Purges the memory that has been free for longer than the delay.
+    pub fn collect() {
+        // SAFETY: any thread may call it at any time, and it touches no memory that is in use.
+        unsafe { mi_collect(false) };
     }
 
     pub fn on_error(report_error: extern "C" fn(c_int, *mut c_void)) {

@@ -103,9 +103,12 @@ impl Header {
             put_varint(&mut cell, number);
         }
         for Database { id, keys, expiring } in self.databases.0 {
-            put_varint(&mut cell, id);
-            put_varint(&mut cell, keys);
-            put_varint(&mut cell, expiring);
+            // Every patch has a header, and most of its databases are empty.
+            if id | keys | expiring < 0x80 {
+                cell.extend_from_slice(&[id as u8, keys as u8, expiring as u8]);
+            } else {
+                [id, keys, expiring].into_iter().for_each(|number| put_varint(&mut cell, number));
+            }
         }
         cell
     }
@@ -125,7 +128,16 @@ impl Header {
             databases: Databases(Default::default()),
         };
         for database in &mut header.databases.0 {
-            *database = Database { id: next()?, keys: next()?, expiring: next()? };
+            *database = match cell.split_first_chunk() {
+                Some((&[id, keys, expiring], rest)) if id | keys | expiring < 0x80 => {
+                    cell = rest;
+                    Database { id: id.into(), keys: keys.into(), expiring: expiring.into() }
+                }
+                _ => {
+                    let mut next = || take_varint(&mut cell);
+                    Database { id: next()?, keys: next()?, expiring: next()? }
+                }
+            };
         }
         cell.is_empty().then_some(header)
     }

@@ -83,6 +83,8 @@ pub fn serve_with(
 ) -> Outcome {
     check_exposure(&options, &extra)?;
     crate::allocator::fit_to_node_budget(extra.memory_budget_bytes);
+    crate::allocator::give_back_when_idle()
+        .map_err(|error| Failure::Failed(format!("cannot start a thread: {error}")))?;
     start_log();
     if let Some(wal_dir) = wal_dir {
         synod::server::set_wal_dir(&options.data, &wal_dir)

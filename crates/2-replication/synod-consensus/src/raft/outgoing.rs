@@ -22,6 +22,9 @@ const _: () = assert!(
 );
 
 pub(super) fn encode_all(messages: Vec<pb::Message>, epoch: Epoch) -> Vec<Message> {
+    if messages.is_empty() {
+        return Vec::new();
+    }
     merge_appends(messages).iter().map(|message| wire::encode(message, epoch)).collect()
 }
 

@@ -99,6 +99,11 @@ impl Calls {
     }
 
     fn abandon_overdue(&mut self, now: Instant, is_delayed: impl Fn(GroupId) -> bool) {
+        if self.waiting.first_key_value().is_none_or(|(_, waiter)| now < waiter.deadline)
+            && self.windows.is_empty()
+        {
+            return;
+        }
         let overdue = self.waiting.iter().take_while(|(_, waiter)| waiter.deadline <= now);
         let abandoned = overdue.filter(|(_, waiter)| {
             waiter.delayed_until <= now && !waiter.group.is_some_and(&is_delayed)

@@ -38,7 +38,7 @@ pub use space::BulkRoom;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
-use synod_base::{DecodeError, GroupId, Instant, MemoryBudget, NodeId};
+use synod_base::{DecodeError, GroupId, Instant, MemoryBudget, NodeId, lock};
 use synod_storage::engine::{EngineError, WriteBatch};
 
 use crate::config::HostConfig;
@@ -368,6 +368,8 @@ impl PartitionHost {
             if replica.has_callers() && !self.awake.contains(&group) && replica.is_leader() {
                 self.awake.insert(group);
             }
+            let slot = replica.has_direct_writes().then(|| replica.slot.clone());
+            let _turn = slot.as_ref().map(|slot| lock(&slot.turn));
             replica.end_direct_access();
             replica.turn(now, &mut self.out)?;
             replica.publish_term(&self.out);
@@ -408,14 +410,19 @@ impl PartitionHost {
             };
             out.messages.push((id.node, message));
         }
-        let frames = message::encode(header, &mut out.messages);
-        send.extend(frames);
+        if !out.messages.is_empty() {
+            send.extend(message::encode(header, &mut out.messages));
+        }
         out.transfers.release(now, header, send);
         let is_pending = |group| self.pending_records.contains(group);
-        log.records
-            .extend(out.records.extract_if(.., |one| !group_of(one).is_some_and(is_pending)));
+        if !out.records.is_empty() {
+            log.records
+                .extend(out.records.extract_if(.., |one| !group_of(one).is_some_and(is_pending)));
+        }
         out.throttle.end_turn((!log.records.is_empty()).then_some(log.number));
-        log.send_after.extend(message::encode(header, &mut out.after_log));
+        if !out.after_log.is_empty() {
+            log.send_after.extend(message::encode(header, &mut out.after_log));
+        }
         if !out.log_waiters.is_empty() {
             self.log_waiters.push_back((log.number, std::mem::take(&mut out.log_waiters)));
         }

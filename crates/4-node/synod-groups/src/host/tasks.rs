@@ -73,6 +73,9 @@ impl PartitionHost {
 
     /// Appends the tasks that are ready to run, at most one for each replica.
     pub fn take_tasks(&mut self, now: Instant, tasks: &mut Vec<Task>) {
+        if !self.tasks.are_waiting() && self.tasks.blocked.is_empty() && !self.is_stalled() {
+            return;
+        }
         tasks.append(&mut self.tasks.chunks);
         if self.is_stalled() {
             let due = self.tasks.retries.extract_if(.., |(at, _)| *at <= now);

@@ -40,8 +40,13 @@ impl Slot {
         request: &mut dyn Any,
         read_clocks: impl FnOnce() -> (Instant, Duration),
     ) -> Option<ReplyTime> {
-        // Unlike a read it waits for the lock, because one call would take the partition from all others.
+        // Unlike a read it waits for both locks, because one call would take the partition from all others.
         let mut loan = self.loan.lock().ok()?;
+        if loan.is_none() {
+            drop(loan);
+            let _between_turns = self.turn.lock().ok()?;
+            loan = self.loan.lock().ok()?;
+        }
         let Loan { partition, writes: Some(permit), .. } = loan.as_mut()? else { return None };
         let (now, wall_clock) = read_clocks();
         permit.input.wall_clock_ms = permit.period.admit(now, wall_clock)?;

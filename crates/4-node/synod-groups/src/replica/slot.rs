@@ -20,6 +20,8 @@ use crate::peer_reads::Published;
 /// What a replica shares with the connections of its node.
 #[derive(Default)]
 pub(crate) struct Slot {
+    /// Held during a turn of a leader with direct writes, which usually ends with a new loan.
+    pub turn: Mutex<()>,
     pub(super) loan: Mutex<Option<Loan>>,
     pub published: Mutex<Published>,
 }

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use synod_node::{DeferredRead, RequestError};
-use synod_storage::engine::EngineError;
 use tokio::sync::{Semaphore, mpsc};
 
+use super::EngineEvent;
 use super::waiting::WaitingRequest;
 use crate::metrics::Metrics;
 
@@ -15,15 +15,15 @@ use crate::metrics::Metrics;
 pub(super) struct DeferredReads {
     turns: Arc<Semaphore>,
     metrics: Arc<Metrics>,
-    on_failure: mpsc::UnboundedSender<EngineError>,
-    failures: mpsc::UnboundedReceiver<EngineError>,
+    on_failure: mpsc::UnboundedSender<EngineEvent>,
 }
 
 impl DeferredReads {
-    pub(super) fn new(metrics: Arc<Metrics>) -> Self {
-        // The first failure ends the loop, so few ever wait.
-        let (on_failure, failures) = mpsc::unbounded_channel();
-        DeferredReads { turns: Arc::new(Semaphore::new(1)), metrics, on_failure, failures }
+    pub(super) fn new(
+        metrics: Arc<Metrics>,
+        on_failure: mpsc::UnboundedSender<EngineEvent>,
+    ) -> Self {
+        DeferredReads { turns: Arc::new(Semaphore::new(1)), metrics, on_failure }
     }
 
     /// Reads, and answers the request.
@@ -39,7 +39,7 @@ impl DeferredReads {
                 Ok(Ok(reply)) => reply,
                 Ok(Err(error)) => {
                     // The loop may have ended meanwhile.
-                    drop(on_failure.send(error));
+                    drop(on_failure.send(EngineEvent::Unreadable(error)));
                     Err(RequestError::Stopped)
                 }
                 Err(_) => Err(RequestError::Stopped),
@@ -49,13 +49,5 @@ impl DeferredReads {
             metrics.answered(request.kind, took, reply.is_err());
             drop(request.reply.send(reply));
         });
-    }
-
-    /// Waits until one fails. The node cannot go on then.
-    pub(super) async fn failed(&mut self) -> EngineError {
-        match self.failures.recv().await {
-            Some(error) => error,
-            None => std::future::pending().await,
-        }
     }
 }

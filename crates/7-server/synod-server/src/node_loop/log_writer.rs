@@ -82,7 +82,7 @@ pub(super) struct Written {
 }
 
 impl LogWriter {
-    pub(super) fn new(wal: Wal, data: &Path) -> Self {
+    pub(super) fn new(wal: Wal, data: &Path, has_network_threads: bool) -> Self {
         let (sender, finished) = mpsc::channel(1);
         LogWriter {
             wal: Some(Box::new(wal)),
@@ -93,7 +93,10 @@ impl LogWriter {
             is_prepared: false,
             since_prepare: (0, PREPARE_EVERY_BYTES),
             job_time: Duration::ZERO,
-            max_inline_time: if has_spare_cores() { INLINE_TIME } else { INLINE_TIME_ON_FEW_CORES },
+            max_inline_time: match has_spare_cores() || has_network_threads {
+                true => INLINE_TIME,
+                false => INLINE_TIME_ON_FEW_CORES,
+            },
             bulk_at: None,
             burst_bytes: 0,
             shares_disk: !wal_path(data).is_symlink(),
@@ -179,12 +182,12 @@ impl LogWriter {
         });
         (self.started_at, self.is_retry_due) = (Instant::now(), false);
         // Sending fails only after the loop has ended.
-        self.thread
-            .push(move || drop(sender.try_send(catch_unwind(AssertUnwindSafe(|| job.run())))));
+        let run = move || drop(sender.try_send(catch_unwind(AssertUnwindSafe(|| job.run()))));
         if is_small && self.job_time <= self.max_inline_time && takeover.is_available() {
-            takeover.run(self.thread.drainer()).await;
+            takeover.run(run).await;
             return Ok(());
         }
+        self.thread.push(run);
         self.thread.wake()
     }
 

@@ -19,6 +19,7 @@ mod deferred_reads;
 mod disk_space;
 mod format;
 mod idle_delay;
+mod idle_flush;
 mod inodes;
 mod log_writer;
 mod partition_tasks;
@@ -63,6 +64,7 @@ use crate::threads::{Takeover, poll_when_woken};
 use deferred_reads::DeferredReads;
 use disk_space::DiskMonitor;
 use idle_delay::IdleDelay;
+use idle_flush::IdleFlush;
 use log_writer::LogWriter;
 use partition_tasks::{Finished, PartitionTasks};
 use peer_traffic::PeerTraffic;
@@ -105,9 +107,9 @@ pub(crate) struct NodeLoop {
     data: PathBuf,
     inbox: mpsc::Receiver<Inbound>,
     peer_events: mpsc::Receiver<PeerEvent>,
-    persisted: mpsc::UnboundedReceiver<Persisted>,
-    /// At most one persist is under way, so this holds at most one.
-    persist_done: mpsc::UnboundedSender<Persisted>,
+    engine_events: mpsc::UnboundedReceiver<EngineEvent>,
+    /// At most two persists are under way, and a failed read ends the loop, so few events ever wait.
+    on_engine_event: mpsc::UnboundedSender<EngineEvent>,
     stop: watch::Receiver<bool>,
     waiting: Waiting,
     /// Of the last turn that had replies.
@@ -120,6 +122,7 @@ pub(crate) struct NodeLoop {
     streams: Streams,
     disk: DiskMonitor,
     reclaimer: Reclaimer,
+    idle_flush: IdleFlush,
     metrics: Arc<Metrics>,
     traffic: PeerTraffic,
     clock: Clock,
@@ -140,10 +143,15 @@ pub(crate) struct NodeLoop {
     bad_frames: LogLimit,
 }
 
-/// A persist of the engine ended.
-struct Persisted {
-    ticket: u64,
-    result: Result<(), EngineError>,
+/// What other threads report about the engine.
+enum EngineEvent {
+    Persisted {
+        /// `None` if the node has not asked for it.
+        ticket: Option<u64>,
+        result: Result<(), EngineError>,
+    },
+    /// Values could not be read: the store is damaged, or cannot be reached.
+    Unreadable(EngineError),
 }
 
 /// What ended a wait.
@@ -152,9 +160,7 @@ enum Wake {
     /// The connections have handed in their requests.
     Gathered,
     Peer(PeerEvent),
-    Persisted(Persisted),
-    /// Values could not be read: the store is damaged, or cannot be reached.
-    Unreadable(EngineError),
+    Engine(EngineEvent),
     TasksFinished(Finished),
     Logged(log_writer::Finished),
     Timer,
@@ -164,7 +170,8 @@ enum Wake {
 impl NodeLoop {
     /// Ready to run.
     pub(crate) fn new(parts: LoopParts) -> Self {
-        let (persist_done, persisted) = mpsc::unbounded_channel();
+        let (on_engine_event, engine_events) = mpsc::unbounded_channel();
+        let has_network_threads = parts.network_threads.thread_count() > 0;
         let mut transport = parts.transport;
         let members = parts.node.members();
         transport.add_members(&members);
@@ -178,25 +185,23 @@ impl NodeLoop {
             summary: watch::Sender::new(parts.node.summary()),
             node: parts.node,
             reclaimer: Reclaimer::new(parts.engine.clone()),
+            idle_flush: IdleFlush::default(),
             engine: parts.engine,
-            log: LogWriter::new(parts.wal, &parts.data),
+            log: LogWriter::new(parts.wal, &parts.data, has_network_threads),
             transport,
             directories: parts.directories,
             data: parts.data.clone(),
             inbox: parts.inbox,
             peer_events: parts.peer_events,
-            persisted,
-            persist_done,
+            engine_events,
+            on_engine_event: on_engine_event.clone(),
             stop: parts.stop,
             waiting: Waiting::default(),
             last_reply_count: 0,
             lone_requests: 0,
-            tasks: PartitionTasks::new(
-                parts.partition_threads,
-                parts.network_threads.thread_count() > 0,
-            ),
+            tasks: PartitionTasks::new(parts.partition_threads, has_network_threads),
             network_threads: parts.network_threads,
-            deferred_reads: DeferredReads::new(parts.metrics.clone()),
+            deferred_reads: DeferredReads::new(parts.metrics.clone(), on_engine_event),
             streams: Streams::new(parts.metrics.watch_streams.clone()),
             disk: DiskMonitor::new(parts.data, parts.disk_reserve_bytes, now)
                 .register(&parts.metrics.registry),
@@ -276,8 +281,7 @@ impl NodeLoop {
                 }
                 Wake::Timer | Wake::Gathered => {}
                 Wake::Logged(finished) => self.on_logged(finished)?,
-                Wake::Persisted(persisted) => self.on_persisted(persisted)?,
-                Wake::Unreadable(error) => return Err(error.into()),
+                Wake::Engine(event) => self.on_engine(event)?,
                 Wake::TasksFinished(job) => {
                     self.tasks.finish(&mut self.node, self.clock.now(), job)
                 }
@@ -308,8 +312,7 @@ impl NodeLoop {
             Some(event) = self.peer_events.recv() => Wake::Peer(event),
             job = self.tasks.next(), if has_tasks => Wake::TasksFinished(job),
             Some(inbound) = self.inbox.recv(), if takes_requests => Wake::Inbound(inbound),
-            Some(persisted) = self.persisted.recv() => Wake::Persisted(persisted),
-            error = self.deferred_reads.failed() => Wake::Unreadable(error),
+            Some(event) = self.engine_events.recv() => Wake::Engine(event),
             _ = timer => Wake::Timer,
         }
     }
@@ -317,10 +320,12 @@ impl NodeLoop {
     /// Takes a bounded amount of pending input without waiting.
     fn drain_inputs(&mut self) -> Result<(), ServerError> {
         // Needed under constant load too: the node truncates its log only after a persist completes.
-        if let Ok(persisted) = self.persisted.try_recv() {
-            self.on_persisted(persisted)?;
+        if let Ok(event) = self.engine_events.try_recv() {
+            self.on_engine(event)?;
         }
-        self.tasks.collect(&mut self.node, self.clock.now());
+        if self.tasks.are_running() {
+            self.tasks.collect(&mut self.node, self.clock.now());
+        }
         self.collect_log()?;
         self.take_frames();
         for _ in 0..MAX_INPUTS_PER_TURN {
@@ -423,24 +428,29 @@ impl NodeLoop {
         }
     }
 
-    fn on_persisted(&mut self, persisted: Persisted) -> Result<(), ServerError> {
-        match persisted.result {
-            Ok(()) => self.node.on_engine_persisted(persisted.ticket),
-            Err(EngineError::NoSpace(why)) => {
-                tracing::warn!("the storage engine ran out of disk space: {why}");
-                self.disk.retry_persist(persisted.ticket);
+    fn on_engine(&mut self, event: EngineEvent) -> Result<(), ServerError> {
+        match event {
+            EngineEvent::Persisted { ticket, result: Ok(()) } => {
+                ticket.into_iter().for_each(|ticket| self.node.on_engine_persisted(ticket))
             }
-            Err(error) => return Err(error.into()),
+            EngineEvent::Persisted { ticket, result: Err(EngineError::NoSpace(why)) } => {
+                tracing::warn!("the storage engine ran out of disk space: {why}");
+                ticket.into_iter().for_each(|ticket| self.disk.retry_persist(ticket));
+            }
+            EngineEvent::Persisted { result: Err(error), .. } | EngineEvent::Unreadable(error) => {
+                return Err(error.into());
+            }
         }
         Ok(())
     }
 
     /// Runs turns and their effects for a limited time. Returns when the next turn is due.
     async fn run_turns(&mut self) -> Result<Instant, ServerError> {
-        let began = std::time::Instant::now();
+        let mut began = None;
         let is_idle = loop {
             self.node.on_wall_clock(std::time::UNIX_EPOCH.elapsed().unwrap_or_default());
             let now = self.clock.now();
+            let began = *began.get_or_insert(now);
             self.node.turn(now, &mut self.effects);
             let has_replied = self.should_reply_before_tasks();
             if has_replied {
@@ -466,7 +476,7 @@ impl NodeLoop {
             let has_large_reply = replies::has_large_reply(&self.effects);
             self.flush_effects().await?;
             // Long work, such as a batch of many entries, must not hold up other input.
-            if has_large_reply || began.elapsed() > TURN_TIME_BUDGET {
+            if has_large_reply || self.clock.now() > began + TURN_TIME_BUDGET {
                 break false;
             } else if self.node.is_idle(now) && !self.log.has_work() {
                 break true;
@@ -481,58 +491,57 @@ impl NodeLoop {
         Ok(if is_idle { self.node.next_deadline() } else { Instant::ZERO })
     }
 
+    /// In the order that `Effects` demands.
     async fn flush_effects(&mut self) -> Result<(), ServerError> {
         self.metrics.turns.inc();
-        let mut effects = std::mem::take(&mut self.effects);
-        self.do_effects(&mut effects).await?;
-        // Its buffers are used again.
-        self.effects = effects;
-        Ok(())
-    }
-
-    /// In the order that `Effects` demands.
-    async fn do_effects(&mut self, effects: &mut Effects) -> Result<(), ServerError> {
-        if std::mem::take(&mut effects.auth_changed) {
+        if std::mem::take(&mut self.effects.auth_changed) {
             self.users.send_replace(AuthSnapshot::of(self.node.auth()));
         }
-        let members_changed = std::mem::take(&mut effects.members_changed);
+        let members_changed = std::mem::take(&mut self.effects.members_changed);
         if members_changed {
             self.transport.add_members(&self.node.members());
         }
-        self.send(effects.send.drain(..));
-        if !effects.log.is_empty() {
-            if !effects.replies.is_empty() && self.log.is_idle() {
+        if !self.effects.send.is_empty() {
+            let mut frames = std::mem::take(&mut self.effects.send);
+            self.send(frames.drain(..));
+            // Its buffer is used again.
+            self.effects.send = frames;
+        }
+        if !self.effects.log.is_empty() {
+            if !self.effects.replies.is_empty() && self.log.is_idle() {
                 // These replies are for earlier writes, so they need not wait for this sync.
-                self.answer(effects);
+                self.answer();
                 tokio::task::yield_now().await;
             }
-            self.log.push(effects.log.drain(..));
+            self.log.push(self.effects.log.drain(..));
         }
-        self.write_log().await?;
-        if effects.stopped.is_some() {
+        if !self.log.is_idle() {
+            self.write_log().await?;
+        }
+        if self.effects.stopped.is_some() {
             self.finish_log().await?;
         }
         if members_changed {
             // Only now: the last frames to a removed member are on their way.
             self.transport.drop_removed(&self.node.members());
         }
-        self.answer(effects);
-        for read in effects.deferred_reads.drain(..) {
+        self.answer();
+        for read in self.effects.deferred_reads.drain(..) {
             let request = self.waiting.take(read.token);
             self.deferred_reads.start(read, request.expect("the node answers each request once"));
         }
-        for delivery in effects.watch.drain(..) {
+        for delivery in self.effects.watch.drain(..) {
             if let Some(close) = self.streams.deliver(delivery) {
                 self.node.on_watch(self.clock.now(), close);
             }
         }
-        if let Some(ticket) = effects.persist_engine.take() {
-            self.persist(ticket);
+        if let Some(ticket) = self.effects.persist_engine.take() {
+            self.persist(Some(ticket));
         }
-        if let Some(format) = effects.store_format.take() {
+        if let Some(format) = self.effects.store_format.take() {
             self.store_format(format);
         }
-        match effects.stopped.take() {
+        match self.effects.stopped.take() {
             Some(reason) => Err(reason.into()),
             None => Ok(()),
         }
@@ -561,9 +570,14 @@ impl NodeLoop {
         self.node.storage().files.set_format(self.node.format());
         self.check_storage();
         self.check_disk_space(now);
+        if self.idle_flush.is_due(self.engine.status().memtable_bytes)
+            && !self.disk.is_full_for_bulk()
+        {
+            self.persist(None);
+        }
         self.reclaimer.on_check(self.disk.is_full_for_bulk());
         if let Some(ticket) = self.disk.take_persist_retry() {
-            self.persist(ticket);
+            self.persist(Some(ticket));
         }
         self.tuning.send_replace(self.node.tuning_status());
         let leader = self.node.status().leader;
@@ -594,13 +608,13 @@ impl NodeLoop {
         self.node.on_disk_full(full);
     }
 
-    fn persist(&mut self, ticket: u64) {
+    fn persist(&mut self, ticket: Option<u64>) {
         let engine = self.engine.clone();
-        let done = self.persist_done.clone();
+        let done = self.on_engine_event.clone();
         tokio::task::spawn_blocking(essential_thread("engine-sync", move || {
             let result = engine.persist();
             // Nobody listens when the loop has ended.
-            drop(done.send(Persisted { ticket, result }));
+            drop(done.send(EngineEvent::Persisted { ticket, result }));
         }));
     }
 }

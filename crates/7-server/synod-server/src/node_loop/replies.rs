@@ -13,11 +13,12 @@ use super::waiting::WaitingRequest;
 use crate::metrics::Metrics;
 
 impl NodeLoop {
-    pub(super) fn answer(&mut self, effects: &mut Effects) {
-        if !effects.replies.is_empty() {
-            self.last_reply_count = effects.replies.len();
+    pub(super) fn answer(&mut self) {
+        if self.effects.replies.is_empty() {
+            return;
         }
-        let replies = effects.replies.drain(..).map(|(token, reply)| {
+        self.last_reply_count = self.effects.replies.len();
+        let replies = self.effects.replies.drain(..).map(|(token, reply)| {
             (self.waiting.take(token).expect("the node answers each request once"), reply)
         });
         if replies.len() >= MIN_HANDED_OVER
