@@ -105,6 +105,8 @@ pub struct PartitionHost {
     awake: BTreeSet<GroupId>,
     /// The replicas that the next turn visits.
     ready: BTreeSet<GroupId>,
+    /// Empty between turns.
+    visited: Vec<GroupId>,
     /// When replicas release the messages, or apply the entries, that they delay.
     timers: BTreeSet<(Instant, GroupId)>,
     tasks: Tasks,
@@ -168,6 +170,7 @@ impl PartitionHost {
             tombstones: BTreeMap::new(),
             awake: BTreeSet::new(),
             ready: BTreeSet::new(),
+            visited: Vec::new(),
             timers: BTreeSet::new(),
             tasks: Tasks::default(),
             removals: Vec::new(),
@@ -358,8 +361,11 @@ impl PartitionHost {
             self.ready.extend(self.timers.pop_first().map(|(_, group)| group));
         }
         self.ready.extend(self.out.round.start_turn(now));
-        let throttled = self.out.throttle.start_turn(now);
-        for group in throttled.into_iter().chain(std::mem::take(&mut self.ready)) {
+        // Unlike taking the set, this keeps its memory for the next turn.
+        let mut visited = std::mem::take(&mut self.visited);
+        visited.extend(self.out.throttle.start_turn(now));
+        visited.extend(std::iter::from_fn(|| self.ready.pop_first()));
+        for group in visited.drain(..) {
             if self.pending_records.contains(group) {
                 continue;
             }
@@ -374,9 +380,12 @@ impl PartitionHost {
             replica.turn(now, &mut self.out)?;
             replica.publish_term(&self.out);
             let outbox = replica.status.outbox.as_ref().filter(|_| replica.is_leader());
-            self.readers.outboxes().set(group, outbox);
             let expiry_ms = replica.status.next_expiry_ms.filter(|_| replica.is_leader());
-            self.readers.set_next_expiry(group, expiry_ms);
+            let has_work = outbox.is_some() || expiry_ms.is_some();
+            if std::mem::replace(&mut replica.has_published_work, has_work) || has_work {
+                self.readers.outboxes().set(group, outbox);
+                self.readers.set_next_expiry(group, expiry_ms);
+            }
             self.timers.extend(replica.thrifty.deadline().map(|until| (until, group)));
             self.timers.extend(replica.deferred_until().map(|until| (until, group)));
             if replica.wants_turn(&self.out) {
@@ -388,6 +397,7 @@ impl PartitionHost {
                 self.allow_direct_access(now, group);
             }
         }
+        self.visited = visited;
         if self.out.closed_bytes > 0 {
             self.space.on_executed(std::mem::take(&mut self.out.closed_bytes));
         }

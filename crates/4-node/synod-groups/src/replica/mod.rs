@@ -77,6 +77,8 @@ pub(crate) struct Replica {
     pub thrifty: ThriftyQuorum,
     pub placement: Placement,
     pub slot: Arc<Slot>,
+    /// The host's readers may list its outbox or its next expiry.
+    pub has_published_work: bool,
 
     group: GroupId,
     me: NodeId,
@@ -146,6 +148,7 @@ impl Replica {
             thrifty: ThriftyQuorum::default(),
             placement: Placement::default(),
             slot: Arc::default(),
+            has_published_work: true,
             group: machine.group,
             me: config.node,
             kind,

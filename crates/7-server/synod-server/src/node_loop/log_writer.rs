@@ -159,7 +159,10 @@ impl LogWriter {
         // Commit records may refer to the entries of any batch.
         let count =
             if extras.commits.is_empty() { batches_per_job(&self.queue) } else { self.queue.len() };
-        let batches = VecDeque::from_iter(self.queue.drain(..count));
+        let batches = match count == self.queue.len() {
+            true => std::mem::take(&mut self.queue),
+            false => VecDeque::from_iter(self.queue.drain(..count)),
+        };
         let job_bytes: usize = batches.iter().map(bytes_of).sum();
         let is_in_burst = self.bulk_at.is_some_and(|at| at.elapsed() < BURST_GAP);
         self.burst_bytes = if is_in_burst { self.burst_bytes.saturating_add(job_bytes) } else { 0 };
@@ -205,7 +208,8 @@ impl LogWriter {
         let job = finished.unwrap_or_else(|panic| resume_unwind(panic))?;
         let Job { wal, batches, must_prepare, is_prepared, written, .. } = *job;
         (self.wal, self.is_full, self.is_prepared) = (Some(wal), !batches.is_empty(), is_prepared);
-        batches.into_iter().rev().for_each(|batch| self.queue.push_front(batch));
+        let later = std::mem::replace(&mut self.queue, batches);
+        self.queue.extend(later);
         let (writes, bytes) = if must_prepare { (0, 0) } else { self.since_prepare };
         self.since_prepare = (writes.saturating_add(1), bytes + written.bytes);
         if written.records > 0 {
