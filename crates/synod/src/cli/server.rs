@@ -95,6 +95,8 @@ pub fn serve_with(
 ) -> Outcome {
     check_exposure(&options, &extra)?;
     crate::allocator::fit_to_node_budget(extra.memory_budget_bytes);
+    crate::allocator::give_back_when_idle()
+        .map_err(|error| Failure::Failed(format!("cannot start a thread: {error}")))?;
     start_log();
     warn_of_excessive_budget(extra.memory_budget_bytes);
     if let Some(wal_dir) = wal_dir {

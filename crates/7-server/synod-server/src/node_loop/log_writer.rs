@@ -82,7 +82,7 @@ pub(super) struct Written {
 }
 
 impl LogWriter {
-    pub(super) fn new(wal: Wal, data: &Path) -> Self {
+    pub(super) fn new(wal: Wal, data: &Path, has_network_threads: bool) -> Self {
         let (sender, finished) = mpsc::channel(1);
         LogWriter {
             wal: Some(Box::new(wal)),
@@ -93,7 +93,10 @@ impl LogWriter {
             is_prepared: false,
             since_prepare: (0, PREPARE_EVERY_BYTES),
             job_time: Duration::ZERO,
-            max_inline_time: if has_spare_cores() { INLINE_TIME } else { INLINE_TIME_ON_FEW_CORES },
+            max_inline_time: match has_spare_cores() || has_network_threads {
+                true => INLINE_TIME,
+                false => INLINE_TIME_ON_FEW_CORES,
+            },
             bulk_at: None,
             burst_bytes: 0,
             shares_disk: !wal_path(data).is_symlink(),
@@ -156,7 +159,10 @@ impl LogWriter {
         // Commit records may refer to the entries of any batch.
         let count =
             if extras.commits.is_empty() { batches_per_job(&self.queue) } else { self.queue.len() };
-        let batches = VecDeque::from_iter(self.queue.drain(..count));
+        let batches = match count == self.queue.len() {
+            true => std::mem::take(&mut self.queue),
+            false => VecDeque::from_iter(self.queue.drain(..count)),
+        };
         let job_bytes: usize = batches.iter().map(bytes_of).sum();
         let is_in_burst = self.bulk_at.is_some_and(|at| at.elapsed() < BURST_GAP);
         self.burst_bytes = if is_in_burst { self.burst_bytes.saturating_add(job_bytes) } else { 0 };
@@ -179,12 +185,12 @@ impl LogWriter {
         });
         (self.started_at, self.is_retry_due) = (Instant::now(), false);
         // Sending fails only after the loop has ended.
-        self.thread
-            .push(move || drop(sender.try_send(catch_unwind(AssertUnwindSafe(|| job.run())))));
+        let run = move || drop(sender.try_send(catch_unwind(AssertUnwindSafe(|| job.run()))));
         if is_small && self.job_time <= self.max_inline_time && takeover.is_available() {
-            takeover.run(self.thread.drainer()).await;
+            takeover.run(run).await;
             return Ok(());
         }
+        self.thread.push(run);
         self.thread.wake()
     }
 
@@ -202,7 +208,8 @@ impl LogWriter {
         let job = finished.unwrap_or_else(|panic| resume_unwind(panic))?;
         let Job { wal, batches, must_prepare, is_prepared, written, .. } = *job;
         (self.wal, self.is_full, self.is_prepared) = (Some(wal), !batches.is_empty(), is_prepared);
-        batches.into_iter().rev().for_each(|batch| self.queue.push_front(batch));
+        let later = std::mem::replace(&mut self.queue, batches);
+        self.queue.extend(later);
         let (writes, bytes) = if must_prepare { (0, 0) } else { self.since_prepare };
         self.since_prepare = (writes.saturating_add(1), bytes + written.bytes);
         if written.records > 0 {
