@@ -51,21 +51,22 @@ pub fn fit_to_node_budget(budget_bytes: u64) {
     }
 }
 
-/// Starts a thread that returns freed memory to the system. mimalloc does that only while more memory is
-/// being freed, so an idle node would keep what its last burst of writes has used.
+/// Starts a thread that returns all free memory to the system while the process is idle. By itself, mimalloc
+/// returns only whole huge pages, and only while more memory is being freed.
 pub fn give_back_when_idle() -> std::io::Result<()> {
     #[cfg(feature = "mimalloc")]
     std::thread::Builder::new().name("synod-memory".into()).spawn(|| {
+        const INTERVAL: std::time::Duration = std::time::Duration::from_secs(5);
         loop {
-            std::thread::sleep(COLLECT_INTERVAL);
-            mimalloc_option::collect();
+            let before = mimalloc_option::cpu_time();
+            std::thread::sleep(INTERVAL);
+            if mimalloc_option::cpu_time().saturating_sub(before) < INTERVAL / 10 {
+                mimalloc_option::purge_all();
+            }
         }
     })?;
     Ok(())
 }
-
-#[cfg(feature = "mimalloc")]
-const COLLECT_INTERVAL: std::time::Duration = std::time::Duration::from_secs(5);
 
 const SMALL_NODE_BYTES: u64 = 1 << 30;
 
@@ -115,9 +116,11 @@ mod limits {
 )]
 mod mimalloc_option {
     use std::ffi::{c_int, c_void};
+    use std::time::Duration;
 
     use libmimalloc_sys::{
-        mi_collect, mi_option_purge_delay, mi_option_set, mi_option_t, mi_register_error,
+        mi_collect, mi_option_purge_delay, mi_option_set, mi_option_t, mi_process_info,
+        mi_register_error,
     };
 
     /// For how many milliseconds freed memory is kept.
@@ -128,10 +131,32 @@ mod mimalloc_option {
         unsafe { mi_option_set(option, value.into()) };
     }
 
-    /// Purges the memory that has been free for longer than the delay.
-    pub fn collect() {
+    /// Returns all free memory to the system, also if that splits huge pages.
+    pub fn purge_all() {
+        const MIN_KIB: mi_option_t = libmimalloc_sys::mi_option_arena_purge_min_size;
+        set(MIN_KIB, 64);
         // SAFETY: any thread may call it at any time, and it touches no memory that is in use.
-        unsafe { mi_collect(false) };
+        unsafe { mi_collect(true) };
+        set(MIN_KIB, 0);
+    }
+
+    /// The CPU time that this process has used.
+    pub fn cpu_time() -> Duration {
+        let (mut user_ms, mut system_ms, none) = (0, 0, std::ptr::null_mut());
+        // SAFETY: it writes through the two pointers, which are valid, and skips those that are null.
+        unsafe {
+            mi_process_info(
+                none,
+                &raw mut user_ms,
+                &raw mut system_ms,
+                none,
+                none,
+                none,
+                none,
+                none,
+            )
+        };
+        Duration::from_millis((user_ms + system_ms) as u64)
     }
 
     pub fn on_error(report_error: extern "C" fn(c_int, *mut c_void)) {

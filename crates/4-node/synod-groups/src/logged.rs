@@ -15,7 +15,7 @@ use crate::host::term_at;
 pub struct Logged {
     logs: BTreeMap<GroupId, RecoveredGroup>,
     /// Approximately, and without the rewritten entries.
-    written_bytes: usize,
+    pub(crate) written_bytes: usize,
     /// That counter at the first truncation that left a group's first entry in place.
     kept_since: BTreeMap<GroupId, usize>,
     /// After a truncation: how much the WAL grows between two of them.

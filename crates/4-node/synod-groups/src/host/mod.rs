@@ -138,6 +138,8 @@ pub struct PartitionHost {
     log_waiters: VecDeque<(u64, Vec<LogWaiter>)>,
     /// Since the last mark.
     logged_bytes: usize,
+    /// When the host next checks whether it is idle, and what the WAL had taken at the last check.
+    idle_check: (Instant, usize),
     ticks: u32,
     next_tick: Instant,
     last_number: u64,
@@ -192,6 +194,7 @@ impl PartitionHost {
             transfer_bytes: 0,
             log_waiters: VecDeque::new(),
             logged_bytes: 0,
+            idle_check: (Instant::ZERO, 0),
             ticks: 0,
             next_tick: Instant::ZERO,
             last_number: u64::from(config.start_number) << 32,
@@ -355,6 +358,7 @@ impl PartitionHost {
             self.divide_memory();
             self.out.throttle.tick();
             self.pace_for_followers(now);
+            self.mark_if_idle(now);
             self.collect_garbage()?;
         }
         while self.timers.first().is_some_and(|(until, _)| *until <= now) {

@@ -5,12 +5,15 @@
 //! made durable. Then each truncates up to its previous mark, or up to the new one if it is the only member
 //! of its group. `logged.rs` moves the entries that remain.
 
-use synod_base::Instant;
+use std::time::Duration;
+
+use synod_base::{GroupId, Instant};
 use synod_storage::engine::Space;
 use synod_storage::wal::LogRecord;
 
 use super::PartitionHost;
 use crate::logged::size_of_record;
+use crate::replica::Replica;
 
 impl PartitionHost {
     /// Counts records that went to the WAL, including the coordination group's.
@@ -40,6 +43,29 @@ impl PartitionHost {
         for group in paced() {
             let intervals = (bytes / self.config.mark_every_bytes.max(1)) as u32;
             self.replicas.entry(*group).and_modify(|own| own.marks.limit_postponed(intervals));
+        }
+    }
+
+    /// Makes a mark due after a burst of writes. Two marks free the memory of the logs and the memtables. No
+    /// member or backup may still need those entries, so this costs no snapshot.
+    pub(super) fn mark_if_idle(&mut self, now: Instant) {
+        if now < self.idle_check.0 {
+            return;
+        }
+        let (written, interval) = (self.logged.written_bytes, self.config.mark_every_bytes);
+        let (_, before) = std::mem::replace(&mut self.idle_check, (now + IDLE_TIME, written));
+        let retained =
+            || self.replicas.values().map(|replica| replica.core.log_bytes()).sum::<usize>();
+        let is_everywhere = |group: &GroupId, replica: &Replica| {
+            replica.membership.all().iter().all(|node| self.peers.is_alive(*node))
+                && replica.core.progress().iter().all(|peer| peer.matched >= replica.stored)
+                && self.log_reader.needs_after(*group).is_none_or(|index| index >= replica.stored)
+        };
+        if written.saturating_sub(before) <= interval / IDLE_GROWTH_DIVISOR
+            && retained() > interval / 4
+            && self.replicas.iter().all(|(group, replica)| is_everywhere(group, replica))
+        {
+            self.logged_bytes = self.logged_bytes.max(interval + 1);
         }
     }
 
@@ -90,3 +116,7 @@ impl PartitionHost {
 }
 
 const MIN_LAG_BYTES: usize = 4 * 1024 * 1024;
+
+/// A host is idle if its WAL takes at most this part of an interval between marks in this time.
+const IDLE_GROWTH_DIVISOR: usize = 256;
+const IDLE_TIME: Duration = Duration::from_secs(5);

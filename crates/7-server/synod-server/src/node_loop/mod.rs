@@ -19,7 +19,6 @@ mod deferred_reads;
 mod disk_space;
 mod format;
 mod idle_delay;
-mod idle_flush;
 mod inodes;
 mod log_writer;
 mod partition_tasks;
@@ -64,7 +63,6 @@ use crate::threads::{Takeover, poll_when_woken};
 use deferred_reads::DeferredReads;
 use disk_space::DiskMonitor;
 use idle_delay::IdleDelay;
-use idle_flush::IdleFlush;
 use log_writer::LogWriter;
 use partition_tasks::{Finished, PartitionTasks};
 use peer_traffic::PeerTraffic;
@@ -108,7 +106,7 @@ pub(crate) struct NodeLoop {
     inbox: mpsc::Receiver<Inbound>,
     peer_events: mpsc::Receiver<PeerEvent>,
     engine_events: mpsc::UnboundedReceiver<EngineEvent>,
-    /// At most two persists are under way, and a failed read ends the loop, so few events ever wait.
+    /// At most one persist is under way, and a failed read ends the loop, so few events ever wait.
     on_engine_event: mpsc::UnboundedSender<EngineEvent>,
     stop: watch::Receiver<bool>,
     waiting: Waiting,
@@ -122,7 +120,6 @@ pub(crate) struct NodeLoop {
     streams: Streams,
     disk: DiskMonitor,
     reclaimer: Reclaimer,
-    idle_flush: IdleFlush,
     metrics: Arc<Metrics>,
     traffic: PeerTraffic,
     clock: Clock,
@@ -146,8 +143,7 @@ pub(crate) struct NodeLoop {
 /// What other threads report about the engine.
 enum EngineEvent {
     Persisted {
-        /// `None` if the node has not asked for it.
-        ticket: Option<u64>,
+        ticket: u64,
         result: Result<(), EngineError>,
     },
     /// Values could not be read: the store is damaged, or cannot be reached.
@@ -185,7 +181,6 @@ impl NodeLoop {
             summary: watch::Sender::new(parts.node.summary()),
             node: parts.node,
             reclaimer: Reclaimer::new(parts.engine.clone()),
-            idle_flush: IdleFlush::default(),
             engine: parts.engine,
             log: LogWriter::new(parts.wal, &parts.data, has_network_threads),
             transport,
@@ -431,11 +426,11 @@ impl NodeLoop {
     fn on_engine(&mut self, event: EngineEvent) -> Result<(), ServerError> {
         match event {
             EngineEvent::Persisted { ticket, result: Ok(()) } => {
-                ticket.into_iter().for_each(|ticket| self.node.on_engine_persisted(ticket))
+                self.node.on_engine_persisted(ticket)
             }
             EngineEvent::Persisted { ticket, result: Err(EngineError::NoSpace(why)) } => {
                 tracing::warn!("the storage engine ran out of disk space: {why}");
-                ticket.into_iter().for_each(|ticket| self.disk.retry_persist(ticket));
+                self.disk.retry_persist(ticket);
             }
             EngineEvent::Persisted { result: Err(error), .. } | EngineEvent::Unreadable(error) => {
                 return Err(error.into());
@@ -536,7 +531,7 @@ impl NodeLoop {
             }
         }
         if let Some(ticket) = self.effects.persist_engine.take() {
-            self.persist(Some(ticket));
+            self.persist(ticket);
         }
         if let Some(format) = self.effects.store_format.take() {
             self.store_format(format);
@@ -570,14 +565,9 @@ impl NodeLoop {
         self.node.storage().files.set_format(self.node.format());
         self.check_storage();
         self.check_disk_space(now);
-        if self.idle_flush.is_due(self.engine.status().memtable_bytes)
-            && !self.disk.is_full_for_bulk()
-        {
-            self.persist(None);
-        }
         self.reclaimer.on_check(self.disk.is_full_for_bulk());
         if let Some(ticket) = self.disk.take_persist_retry() {
-            self.persist(Some(ticket));
+            self.persist(ticket);
         }
         self.tuning.send_replace(self.node.tuning_status());
         let leader = self.node.status().leader;
@@ -608,7 +598,7 @@ impl NodeLoop {
         self.node.on_disk_full(full);
     }
 
-    fn persist(&mut self, ticket: Option<u64>) {
+    fn persist(&mut self, ticket: u64) {
         let engine = self.engine.clone();
         let done = self.on_engine_event.clone();
         tokio::task::spawn_blocking(essential_thread("engine-sync", move || {

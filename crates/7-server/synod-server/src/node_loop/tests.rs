@@ -150,7 +150,7 @@ fn a_persist_that_ended_is_taken_also_by_a_node_that_is_never_idle() {
     local_test(async {
         let (mut node_loop, ..) = build();
         let result = Err(EngineError::Io("the disk is gone".to_owned()));
-        node_loop.on_engine_event.send(EngineEvent::Persisted { ticket: Some(1), result }).unwrap();
+        node_loop.on_engine_event.send(EngineEvent::Persisted { ticket: 1, result }).unwrap();
         // All that such a node does between two turns.
         let taken = node_loop.drain_inputs();
         assert!(matches!(taken, Err(ServerError::Engine(_))), "{taken:?}");
