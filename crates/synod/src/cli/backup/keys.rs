@@ -47,7 +47,7 @@ impl RedisRestore {
         cluster: &Cluster,
     ) -> Result<Self, Failure> {
         let to = Address::parse("target", url, cluster.access.read()?, cluster.timeout)?;
-        let to_team = team_of(&mut Connection::open(&to)?)?;
+        let to_team = Connection::open(&to)?.team()?;
         let Some(from_team) = from_team.filter(|name| Some(*name) != to_team.as_deref()) else {
             return Ok(RedisRestore { to, team: to_team });
         };
@@ -69,22 +69,6 @@ impl RedisRestore {
     pub fn table(&self) -> String {
         self.team.as_deref().map_or_else(|| REDIS_TABLE.to_owned(), teams::redis_table)
     }
-}
-
-/// Asks with `HELLO`, because no ACL rule can deny it.
-fn team_of(connection: &mut Connection) -> Result<Option<String>, Failure> {
-    let fields = match connection.call(&["HELLO"])? {
-        Reply::Array(fields) => fields,
-        // Redis 5 has neither the command nor teams.
-        Reply::Error(why) if why.starts_with(b"ERR unknown command") => Vec::new(),
-        other => return Err(connection.unexpected("HELLO", &other)),
-    };
-    Ok(fields.chunks(2).find_map(|field| match field {
-        [Reply::Bulk(name), Reply::Bulk(team)] if name == "team" => {
-            Some(String::from_utf8_lossy(team).into_owned())
-        }
-        _ => None,
-    }))
 }
 
 /// 0 for a user who may not run `INFO`.

@@ -4,6 +4,7 @@ mod etcd;
 mod files;
 mod kafka;
 mod redis;
+mod rows;
 mod slow_senders;
 
 use std::io::Write;
