@@ -194,3 +194,6 @@ def test_a_member_of_an_enum_names_the_same_row_in_every_call(client: Client) ->
         client.transact(lambda txn, key=key: txn.put("enums", key, txn.get("enums", key, 0) + 1))  # type: ignore[misc]
         assert (table.get(key), table.get(key.value)) == (101, 101)
         assert next(table.scan(key)) == (str(key.value), 101)
+    client.commit(Transaction().enqueue(keys[0], 1, id=keys[0]))
+    assert not client.queue(keys[0]).submit_once(keys[0], 2)
+    assert client.queue("fees").get("fees").payload == 1

@@ -1,6 +1,8 @@
 """Workflows. `sdk/go/workflows_test.go` has the same scenarios."""
 
 import asyncio
+import subprocess
+import sys
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -273,11 +275,42 @@ def test_blocking_calls_notice_that_a_node_has_closed_their_idle_connection(
     client: Client, leader: Node
 ) -> None:
     runs = client.workflows("reconnect")
-    runs.start("absent", "r")
-    leader.kill()
-    leader.restart()
-    with Client(leader.endpoint, timeout=PATIENCE) as other:
-        other.workflows("reconnect").get("r")
-    # A retry is not repeated, so on the old connection its outcome would be unknown.
-    with pytest.raises(synod.Error, match="only a failed or waiting run"):
-        runs.retry("r")
+    # Only calls outside the main thread run inline.
+    with ThreadPoolExecutor(1) as thread:
+        thread.submit(runs.start, "absent", "r").result()
+        leader.kill()
+        leader.restart()
+        with Client(leader.endpoint, timeout=PATIENCE) as other:
+            other.workflows("reconnect").get("r")
+        # A retry is not repeated, so on the old connection its outcome would be unknown.
+        with pytest.raises(synod.Error, match="only a failed or waiting run"):
+            thread.submit(runs.retry, "r").result()
+
+
+def test_an_outage_in_a_task_group_is_no_attempt_of_a_step(client: Client) -> None:
+    outages = [synod.Unavailable("no leader", "unavailable")]
+
+    def read(_: Scope) -> int:
+        if outages:
+            raise ExceptionGroup("reads", [outages.pop()])
+        return 1
+
+    runs = client.workflows("grouped")
+    with working(runs, read=lambda run, _: run.step("read", read, attempts=1)):
+        runs.start("read", "r")
+        assert runs.result("r", timeout=PATIENCE) == 1
+
+
+def test_a_worker_on_a_thread_goes_on_after_the_main_thread(endpoints: list[str]) -> None:
+    program = f"""
+import os, threading, synod
+runs = synod.Client({endpoints}).workflows("threaded")
+def start():
+    threading.main_thread().join()
+    runs.start("one", "r")
+    print(runs.result("r", timeout={PATIENCE}), flush=True)
+    os._exit(0)
+threading.Thread(target=runs.work, args=[{{"one": lambda run, _: 1}}]).start()
+threading.Thread(target=start).start()
+"""
+    assert subprocess.check_output([sys.executable, "-c", program], timeout=PATIENCE) == b"1\n"

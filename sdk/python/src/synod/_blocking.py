@@ -7,7 +7,6 @@ import json
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from typing import Any, Self, Unpack
 
@@ -15,6 +14,7 @@ from . import aio
 from ._encoding import Key, decode
 from ._errors import ChannelClosed, LeaseLost
 from ._loop import background_loop, blocking, run
+from ._threads import HandlerThreads
 from ._transaction import TaskOptions, _Effects
 from .aio._indexes import IndexScan, IndexScanOptions, IndexValue
 from .aio._inline import run_inline
@@ -150,7 +150,8 @@ class Queue:
             return result
 
         async def handle(task: Task) -> object:
-            running = loop.run_in_executor(threads, contextvars.copy_context().run, call, task)
+            context = contextvars.copy_context()
+            running = asyncio.wrap_future(threads.submit(lambda: context.run(call, task)))
             try:
                 return await asyncio.shield(running)
             except asyncio.CancelledError:
@@ -160,7 +161,7 @@ class Queue:
                 running.cancel()
                 raise
 
-        with ThreadPoolExecutor(slots, "synod-worker") as threads:
+        with HandlerThreads(slots) as threads:
             work = self._aio.work(handle, slots=slots, ttl=ttl, stop=stopping, results=results)
             worker = asyncio.run_coroutine_threadsafe(work, loop)
             try:

@@ -23,7 +23,7 @@ def encode(value: object) -> str | Fields:
 
 
 def encode_key(key: Key | bytes) -> str | Fields:
-    return encode(bytes(key)) if isinstance(key, bytes | bytearray | memoryview) else str(key)
+    return encode(bytes(key)) if isinstance(key, bytes | bytearray | memoryview) else str(plain(key))
 
 
 def plain[T](key: T) -> T | Key:
@@ -49,6 +49,9 @@ def path(*names: Key) -> str:
         raise ValueError("a name or key cannot be empty")
     if any(isinstance(name, bytes | bytearray | memoryview) for name in names):
         raise TypeError("a name or the key of a row must be text; decode the bytes first")
+    # No body names these kinds, so an enum's member keeps naming the object that it has always named.
+    if len(names) == 1 or names[0] not in ("locks", "counters", "channels"):
+        names = tuple(map(plain, names))
     return "".join(f"/{quote(str(name), safe='')}" for name in names)
 
 

@@ -34,16 +34,24 @@ def run[T](coroutine: Coroutine[Any, Any, T]) -> T:
         future.cancel()  # After KeyboardInterrupt.
 
 
+def run_requests[T](coroutine: Coroutine[Any, Any, T]) -> T:
+    """Runs a coroutine that only sends requests and pauses, inline unless this is the main thread.
+
+    There, the exception of a signal handler would look like the failure of a connection.
+    """
+    return (run if threading.current_thread() is threading.main_thread() else run_inline)(coroutine)
+
+
 def blocking[**P, T](
     method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]], *, inline: bool = False
 ) -> Callable[Concatenate[Any, P], T]:
     """A method with the same signature that calls `method` on `self._aio` and waits for it.
 
-    With `inline`, it runs on the caller's thread, and may only send requests and pause.
+    With `inline`, it goes through `run_requests`.
     """
 
     @functools.wraps(method)
     def call(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return (run_inline if inline else run)(method(self._aio, *args, **kwargs))
+        return (run_requests if inline else run)(method(self._aio, *args, **kwargs))
 
     return call

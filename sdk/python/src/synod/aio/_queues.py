@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Any, Literal, Unpack
 from urllib.parse import urlencode
 
-from .._encoding import decode, encode, given, path, to_bytes
+from .._encoding import decode, encode, given, path, plain, to_bytes
 from .._errors import Error, LeaseLost, is_transient
 from .._transaction import AttemptOptions, TaskOptions
 from ._lease import Lease
@@ -58,7 +58,7 @@ class Queue:
 
         After a lost response, the task that exists may be that of this call.
         """
-        body = given(payload=encode(payload), id=str(id), after=after, **options)
+        body = given(payload=encode(payload), id=str(plain(id)), after=after, **options)
         return not (await self._transport.call(Effect.IDEMPOTENT, "POST", self._path, body)).get("duplicate")
 
     async def submit_many(self, payloads: Iterable[object], **options: Unpack[TaskOptions]) -> list[str]:
@@ -75,7 +75,7 @@ class Queue:
     async def tasks(
         self, state: Literal["ready", "later", "waiting", "running", "dead"], limit: int = 100
     ) -> list[Task]:
-        query = urlencode({"state": state, "limit": limit})
+        query = urlencode({"state": plain(state), "limit": limit})
         listed = await self._transport.call(Effect.NONE, "GET", f"{self._path}?{query}")
         return [Task(fields | {"state": state, "queue": self._name}) for fields in listed["tasks"]]
 

@@ -182,14 +182,16 @@ class Run:
             raise Interrupted
         if scope._outage:
             self._interrupt(scope._outage)
-        if isinstance(result, Raised) and isinstance(result.error, Error) and is_transient(result.error):
-            self._interrupt(result.error)
+        errors = list(_leaves(result.error)) if isinstance(result, Raised) else []
+        for raised in errors:
+            if isinstance(raised, Error) and is_transient(raised):
+                self._interrupt(raised)
         result, fields = _encoded(result), {"name": name, **options}
         if isinstance(result, Raised):
             log.warning("step %s of run %s failed", name, self.id, exc_info=result.error)
             scope._steps.clear()
             ending: Fields = {"error": _printable(str(result))}
-            ending |= {"attempts": 1} if isinstance(result.error, PermanentFailure) else {}
+            ending |= {"attempts": 1} if any(isinstance(each, PermanentFailure) for each in errors) else {}
         else:
             ending = {"result": result}
         try:
@@ -277,6 +279,15 @@ def value_of(name: str, outcome: Fields) -> Any:
         case "canceled":
             raise RunCanceled("the run was canceled")
     raise StepFailed(name, outcome["error"])
+
+
+def _leaves(error: BaseException) -> Iterator[BaseException]:
+    """The exception itself, or those that a task group has collected."""
+    if isinstance(error, BaseExceptionGroup):
+        for inner in error.exceptions:
+            yield from _leaves(inner)
+    else:
+        yield error
 
 
 def _encoded(result: object) -> str | Raised:

@@ -51,7 +51,7 @@ class Scope(_Effects):
             raise Invalid(f"a function must scan table {table} before it writes to it", "invalid")
         if isinstance(end, int) and not isinstance(start, str):
             options["bounds"] = options.get("bounds") or "id"
-        scan = Scan(self._transport, path("tables", plain(table)), start, end, options)
+        scan = Scan(self._transport, path("tables", table), start, end, options)
         found: list[tuple[str, bytes]] = []
         while scan.rows_left:
             with self._noting_outage():
@@ -90,9 +90,7 @@ class Scope(_Effects):
                 return to_bytes(write["value"]) if "put" in write else None
         if (table, key) not in self._read:
             with self._noting_outage():
-                self._read.setdefault(
-                    (table, key), await Table(self._transport, str(plain(table))).get(key, raw=True)
-                )
+                self._read.setdefault((table, key), await Table(self._transport, table).get(key, raw=True))
         return self._read[table, key]
 
     @contextmanager

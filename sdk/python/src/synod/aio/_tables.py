@@ -6,7 +6,7 @@ import uuid
 from collections.abc import AsyncIterator, Callable, Sequence
 from typing import Any, Literal, Unpack
 
-from .._encoding import Fields, Key, decode, given, path, plain, to_bytes
+from .._encoding import Fields, Key, decode, given, path, to_bytes
 from .._errors import ConditionFailed, Conflict, DuplicateTask, Error, Invalid, LeaseLost, NotFound
 from .._transaction import Committed, FailedStep, TaskName, Transaction
 from ._indexes import Index, IndexScan, IndexScanOptions, IndexValue
@@ -56,7 +56,7 @@ class Table:
 
     def __init__(self, transport: Transport, name: str) -> None:
         self.name = name
-        self._transport, self._path = transport, path("tables", plain(name))
+        self._transport, self._path = transport, path("tables", name)
 
     async def create(
         self,
@@ -79,7 +79,7 @@ class Table:
 
     async def get(self, key: Key, default: object = None, *, raw: bool = False) -> Any:
         try:
-            row = await self._transport.call(Effect.NONE, "GET", self._path + path("rows", plain(key)))
+            row = await self._transport.call(Effect.NONE, "GET", self._path + path("rows", key))
         except NotFound as error:
             if error.code != "no_such_row":
                 raise
@@ -88,7 +88,7 @@ class Table:
 
     async def deadline_ms(self, key: Key) -> int | None:
         """The Unix time at which the row expires, or `None` for never. An absent row raises `NotFound`."""
-        url = f"{self._path}{path('rows', plain(key))}?deadline=true"
+        url = f"{self._path}{path('rows', key)}?deadline=true"
         row = await self._transport.call(Effect.NONE, "GET", url)
         if "deadline_ms" not in row:
             raise Invalid("the node cannot report deadlines: it is older than 0.5.0", "invalid")

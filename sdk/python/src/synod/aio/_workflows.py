@@ -53,7 +53,6 @@ class Workflows:
     """The runs of one queue, which should have no other tasks. Payloads and results are stored as JSON."""
 
     def __init__(self, transport: Transport, queue: str) -> None:
-        queue = str(plain(queue))
         self._transport, self._queue = transport, Queue(transport, queue)
         self._path, self._schedules = path("workflows", queue), path("schedules", queue)
 
@@ -70,13 +69,13 @@ class Workflows:
     ) -> None:
         """Sends a signal, which the run keeps until it waits for it. It gets one for each `signal_id`."""
         body = {"name": name, "id": signal_id or uuid.uuid4().hex, "payload": to_json(payload)}
-        await self._transport.call(Effect.IDEMPOTENT, "POST", self._path + path(plain(id), "signal"), body)
+        await self._transport.call(Effect.IDEMPOTENT, "POST", self._path + path(id, "signal"), body)
 
     async def result(self, id: str, *, timeout: float | None = None) -> Any:
         """Waits for the run's result. Raises `RunFailed`, `RunCanceled`, or `TimeoutError`."""
         for wait in polls(timeout):
             run = await self._transport.call(
-                Effect.NONE, "POST", self._path + path(plain(id), "result"), {"wait": wait}
+                Effect.NONE, "POST", self._path + path(id, "result"), {"wait": wait}
             )
             match run["state"]:
                 case "succeeded":
@@ -92,24 +91,24 @@ class Workflows:
 
         Returns false if the run had ended before.
         """
-        url = self._path + path(plain(id), "cancel")
+        url = self._path + path(id, "cancel")
         return not (await self._transport.call(Effect.IDEMPOTENT, "POST", url, {"force": force}))["too_late"]
 
     async def retry(self, id: str, *, force: bool = False) -> None:
         """Continues a failed run after its stored steps. Without `force`, skipping one fails it again."""
         await self._transport.call(
-            Effect.NOT_IDEMPOTENT, "POST", self._path + path(plain(id), "retry"), {"force": force}
+            Effect.NOT_IDEMPOTENT, "POST", self._path + path(id, "retry"), {"force": force}
         )
 
     async def get(self, id: str) -> RunInfo:
-        return _run_info(await self._transport.call(Effect.NONE, "GET", self._path + path(plain(id))))
+        return _run_info(await self._transport.call(Effect.NONE, "GET", self._path + path(id)))
 
     async def runs(self, state: RunState | None = None, limit: int = 100) -> list[RunInfo]:
         """Runs in one state are together, the most recently changed first."""
         runs: list[RunInfo] = []
         page: Fields = {"next": None}
         while "next" in page and len(runs) < limit:
-            query = urlencode(given(state=state, cursor=page["next"]))
+            query = urlencode(given(state=plain(state), cursor=page["next"]))
             page = await self._transport.call(Effect.NONE, "GET", f"{self._path}?{query}")
             runs += map(_run_info, page["runs"])
         return runs[:limit]
@@ -119,7 +118,7 @@ class Workflows:
     ) -> None:
         """Starts a run with the ID `id@TIME` at these times. It is one of the queue's schedules."""
         body = {"cron": cron, "workflow": workflow, "payload": to_json(payload), "time_zone": time_zone}
-        await self._transport.call(Effect.IDEMPOTENT, "PUT", self._schedules + path(plain(id)), body)
+        await self._transport.call(Effect.IDEMPOTENT, "PUT", self._schedules + path(id), body)
 
     async def work(
         self,
@@ -141,6 +140,9 @@ class Workflows:
                 except BaseException as error:
                     if not is_interruption(error):  # The run knows the reason for an interruption.
                         raise
+                # The function's cleanup may have replaced the worker's cancellation with another exception.
+                if (current := asyncio.current_task()) and current.cancelling():
+                    raise asyncio.CancelledError
                 await run._end(result)
 
         await self._queue.work(handle, slots=slots, ttl=ttl, stop=stop)

@@ -79,28 +79,18 @@ pub fn act(
         }
     };
     run.go_on();
-    match step.outcome {
-        Outcome::Failed { .. } => run.failed_step = Some(name.clone()),
-        Outcome::Canceled | Outcome::TimedOut => {
-            (run.setback, run.may_have_compensated) = (Some(name.clone()), true);
-        }
-        Outcome::Pending | Outcome::Succeeded { .. } => {}
-    }
-    let is_pending = step.outcome == Outcome::Pending;
-    if is_pending {
+    let reply = if step.outcome == Outcome::Pending {
         run.suspend(rows, &step, awaited);
+        rows.put(key, &step);
+        Reply::Suspended
     } else {
-        (step.ended_ms, run.active_ms) = (Some(rows.now_ms), rows.now_ms);
-        run.ended_steps += 1;
-    }
-    let size = rows.put(key, &step);
-    run.history_bytes += if is_pending { 0 } else { size };
-    run.uses_reserve |=
-        run.is_full() && !is_pending && !matches!(step.outcome, Outcome::Succeeded { .. });
+        let outcome = step.outcome.clone();
+        run.end_step(rows, step);
+        Reply::Stored(outcome)
+    };
     run.must_reach_steps = false;
     run.end_stall();
-    rows.save(&run)?;
-    Ok(if is_pending { Reply::Suspended } else { Reply::Stored(step.outcome) })
+    rows.save(&run).map(|()| reply)
 }
 
 fn fail_attempt(step: &mut Step, error: &str, retries: Retries, now_ms: u64) -> Outcome {

@@ -391,6 +391,17 @@ fn required(world: &mut World) -> Vec<String> {
 }
 
 #[test]
+fn a_cancellation_goes_to_the_wait_in_which_the_run_is_and_not_to_a_new_one() {
+    let (mut world, turn) = World::with_run();
+    world.act("r", turn, &receive("paid"));
+    world.apply(|rows| cancel(rows, "r", false));
+    assert_eq!(required(&mut world), ["paid"]);
+    let turn = world.run("r").turn;
+    assert_eq!(world.act("r", turn, &receive("paid")), Reply::Stored(Outcome::Canceled));
+    assert_eq!(world.act("r", turn, &receive("new")), Reply::Suspended);
+}
+
+#[test]
 fn changed_code_must_reach_the_wait_that_has_timed_out() {
     let (mut world, turn) = World::with_run();
     world.act("r", turn, &receive("a"));

@@ -4,6 +4,7 @@ use super::Result;
 use crate::workflows::call::{Event, invalid};
 use crate::workflows::records::{
     Outcome, RunInfo, RunRecord, RunState, Step, StepKind, child_key, payload_key, result_key,
+    step_key,
 };
 use crate::workflows::rows::Rows;
 
@@ -46,6 +47,21 @@ impl RunRecord {
         let delay_ms = step.until_ms.map(|until_ms| until_ms.saturating_sub(rows.now_ms));
         self.begin_turn(rows, RunState::Waiting, delay_ms);
         (self.info.step, self.awaited) = (Some(step.name.clone()), awaited);
+    }
+
+    /// Stores a step that has got its outcome.
+    pub(super) fn end_step(&mut self, rows: &mut Rows, mut step: Step) {
+        match step.outcome {
+            Outcome::Failed { .. } => self.failed_step = Some(step.name.clone()),
+            Outcome::Canceled | Outcome::TimedOut => {
+                (self.setback, self.may_have_compensated) = (Some(step.name.clone()), true);
+            }
+            Outcome::Pending | Outcome::Succeeded { .. } => {}
+        }
+        (step.ended_ms, self.active_ms) = (Some(rows.now_ms), rows.now_ms);
+        self.ended_steps += 1;
+        self.history_bytes += rows.put(step_key(&self.info.id, &step.name), &step);
+        self.uses_reserve |= self.is_full() && !matches!(step.outcome, Outcome::Succeeded { .. });
     }
 
     pub(super) fn end(&mut self, rows: &mut Rows, mut outcome: Outcome) -> Result<()> {
