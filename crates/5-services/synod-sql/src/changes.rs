@@ -94,17 +94,19 @@ impl Statement {
         catalog.bits_with_cascades(names)
     }
 
-    /// The bits of its tables that follow a parent, and of their ancestors.
-    pub fn follower_bits(&self, catalog: &Catalog) -> u64 {
-        let mut bits = 0;
+    /// The changes that affect its tables that follow a parent: moves in them and their ancestors, and writes
+    /// to any of these, also by a cascade.
+    pub fn follower_changes(&self, catalog: &Catalog) -> Changes {
+        let mut family = Vec::new();
         for mut name in self.tables(catalog) {
             let mut rule = catalog.distribution(name);
             while let Some(parent) = rule.parent() {
-                bits |= Changes::bit(name.as_bytes()) | Changes::bit(parent.table.as_bytes());
+                family.extend([name, parent.table.as_str()]);
                 (name, rule) = (&parent.table, &parent.rule);
             }
         }
-        bits
+        let moved = family.iter().fold(0, |bits, name| bits | Changes::bit(name.as_bytes()));
+        Changes { moved, written: catalog.bits_with_cascades(family) }
     }
 
     /// The primary shard and all that have one of its tables.

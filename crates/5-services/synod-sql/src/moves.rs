@@ -45,6 +45,13 @@ impl Catalog {
         moves.retain(|name, to| *self.distribution(name) != *to);
         moves
     }
+
+    /// The moves that undo `moves`, also for the followers that these take along.
+    pub fn moves_back(&self, moves: &Moves) -> Moves {
+        let mut moved = Vec::from_iter(moves.clone());
+        self.add_followers(&mut moved);
+        moved.iter().map(|(name, _)| (name.clone(), self.distribution(name).clone())).collect()
+    }
 }
 
 impl Distribution {

@@ -84,6 +84,13 @@ impl Statement {
         })
     }
 
+    /// Whether it is an `INSERT` on which `foreign_key_checks` has no effect other than an error.
+    pub fn only_adds_rows(&self, catalog: &Catalog) -> bool {
+        let Body::Insert(insert) = &self.body else { return false };
+        !(insert.ignores || insert.replaces || self.has_writing_program(catalog))
+            && insert.updates.is_empty()
+    }
+
     fn may_remove_keys(&self, catalog: &Catalog, table: &str, columns: &[String]) -> bool {
         let is_replacing = || {
             tokenize(&self.sql, catalog, self.mode)

@@ -58,18 +58,17 @@ impl Session<'_> {
         }
         let mut result = Box::pin(self.route_definition(request)).await;
         if let Err(error) = &result {
-            after.clear();
             // Unless the statement may have had an effect, the tables go back.
-            if is_rejection(error) {
-                for name in before.keys() {
-                    after.insert(name.clone(), catalog.distribution(name).clone());
-                }
-            }
+            after = if is_rejection(error) { catalog.moves_back(&before) } else { Moves::new() };
         }
         // After a rename, this only removes the rule of the old name.
         let mut hidden = Vec::new();
         let shown = if migration.renames.is_empty() { &mut notes } else { &mut hidden };
         if let Err(error) = self.move_for_ddl(&after, shown).await {
+            // Clients do not fetch the notes of a statement that has failed.
+            if let Err(rejection) = &mut result {
+                rejection.message += &format!("; {}", error.message);
+            }
             notes.push(error.message);
         }
         for note in notes {

@@ -4,6 +4,8 @@
 //! that the foreign key would take anyway. A probe first rules out the shards without one, where that read
 //! would lock a gap.
 
+use std::mem::replace;
+
 use synod_mysql_wire::{Format, SqlError};
 use synod_sql::{
     Catalog, Context, ForeignKey, MAX_LOOKUP_KEYS, Parent, ParentShards, Plan, Query, ShardId,
@@ -16,6 +18,16 @@ use crate::statement::Request;
 use crate::unique::{shared_lock, with_suffix};
 
 impl Session<'_> {
+    /// Whether the statement runs with `foreign_key_checks` although the session has turned them off, as a
+    /// dump does. [`Self::check_followers`] would refuse it otherwise.
+    pub fn forces_key_checks(&self, statement: &Statement) -> bool {
+        if self.checks_foreign_keys() {
+            return false;
+        }
+        let catalog = self.router.cluster.store.catalog();
+        statement.only_adds_rows(&catalog) && statement.indirect_key_to_check(&catalog).is_some()
+    }
+
     /// Fails if the statement could remove rows that others follow, and no server would prevent that.
     pub async fn check_followers(&mut self, statement: &Statement) -> Result<(), SqlError> {
         let (catalog, mode) = (self.router.cluster.store.catalog(), self.settings.mode);
@@ -57,6 +69,8 @@ impl Session<'_> {
         // The locks must last until the rows are written.
         let unit =
             if self.shards.transaction.is_none() { Some(self.begin_unit().await?) } else { None };
+        let variables = self.unit_variables(false);
+        let variables = replace(&mut self.settings.variables, variables);
         let result = async {
             let parents = Box::pin(self.find_parents(context, version, parent, keys)).await?;
             let context = Context { parents: Some(&parents), ..*context };
@@ -71,6 +85,7 @@ impl Session<'_> {
             Box::pin(self.write(request, &context, version, &write)).await
         }
         .await;
+        self.settings.variables = variables;
         match unit {
             Some(unit) => self.end_unit(unit, result).await,
             None => result,

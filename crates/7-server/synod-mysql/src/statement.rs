@@ -1,5 +1,6 @@
 //! Runs a statement by its kind. Those about the session itself are answered here.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
@@ -114,7 +115,8 @@ impl Session<'_> {
             return Box::pin(self.run_diagnostic(&sql, request)).await;
         }
         let statement = request.statement;
-        if matches!(kind, Kind::Write | Kind::ImplicitCommit) {
+        let forces_key_checks = self.forces_key_checks(statement);
+        if matches!(kind, Kind::Write | Kind::ImplicitCommit) && !forces_key_checks {
             self.check_followers(statement).await?;
         }
         if statement.names_router_tables() && self.reads_with_locks() {
@@ -151,6 +153,11 @@ impl Session<'_> {
         if is_routed && snapshot.is_ok() && self.may_need_sample(statement) {
             snapshot = Box::pin(self.sample_before(statement)).await.map(|taken| sample = taken);
         }
+        let unchecked = forces_key_checks.then(|| self.settings.variables.clone());
+        if forces_key_checks {
+            Arc::make_mut(&mut self.settings.variables)
+                .insert("foreign_key_checks".into(), "1".into());
+        }
         let mut result = match kind {
             _ if snapshot.is_err() => snapshot.map(|()| Outcome::default()),
             _ if needs.is_program => Box::pin(self.run_program(request)).await,
@@ -166,6 +173,9 @@ impl Session<'_> {
             }
             _ => Box::pin(self.run_session_statement(request)).await,
         };
+        if let Some(unchecked) = unchecked {
+            self.settings.variables = unchecked;
+        }
         if let Some(transaction) = &mut self.shards.transaction {
             transaction.may_have_locks |= request.statement.may_lock_rows();
         }

@@ -221,9 +221,7 @@ impl Session<'_> {
         } else if !write.is_copied && statement.deletes_rows() {
             branch.tables.deleted |= bits;
         }
-        if let Some(moves) =
-            self.shards.transaction.as_mut().and_then(|open| open.views.moves.as_mut())
-        {
+        if let Some(moves) = self.moved_followers() {
             moves.record_write(bits);
         }
     }

@@ -236,10 +236,13 @@ impl Search<'_> {
             found.needs_stages = own.check(old).is_err() || old.foreign_keys.iter().any(is_broken);
         }
         if let Some(rule) = later {
-            for moved in found.before.keys() {
-                found.after.insert(moved.clone(), catalog.distribution(moved).clone());
+            let mut changed = vec![(name.clone(), rule)];
+            catalog.add_followers(&mut changed);
+            found.after = catalog.moves_back(&found.before);
+            found.after.extend(changed);
+            if !self.can_move_back(ddl, &keys, &found.after) {
+                self.check_stays_split(&keys, &found.before, &Moves::new())?;
             }
-            found.after.insert(name.clone(), rule);
         }
         if !found.before.contains_key(name)
             && let Some(rule) = self.without_parent(&keys, name, catalog.distribution(name), &new)
@@ -251,6 +254,19 @@ impl Search<'_> {
         }
         self.check_stays_split(&keys, &found.before, &found.after)?;
         Ok(found)
+    }
+
+    /// Whether the tables can get the rules in `after` once the statement has run. The keys and the other
+    /// tables' rules have the old names, so they prove nothing for a statement that renames.
+    fn can_move_back(&self, ddl: &Ddl, keys: &[ForeignKey], after: &Moves) -> bool {
+        let target = |name: &str| after.get(name).unwrap_or(self.catalog.distribution(name));
+        let is_broken = |key: &ForeignKey| {
+            (after.contains_key(&key.child) || after.contains_key(&key.parent))
+                && key.obstacle(target(&key.child), target(&key.parent)).is_some()
+        };
+        let renames_column =
+            ddl.columns.iter().any(|(old, new)| new.as_ref().is_some_and(|new| new != old));
+        ddl.renames.is_empty() && !renames_column && !keys.iter().any(is_broken)
     }
 
     /// What replaces the rule of a follower that has no foreign key, so that its rows need not have parents.

@@ -2,6 +2,9 @@
 //!
 //! A row that moves with its parent stays on the old shard for earlier snapshots. If their transaction then
 //! writes the row, or adds one to its parent, that write is on the new shard, and no read can combine both.
+//!
+//! The transaction's own move of a parent rewrites the followers as they are now. If its snapshot has them
+//! otherwise, no read can show that snapshot any more.
 
 use synod_mysql_wire::SqlError;
 use synod_sql::{Catalog, Changes, Statement};
@@ -13,7 +16,7 @@ use crate::transaction::rolled_back;
 pub(crate) struct MovedFollowers {
     /// From before the snapshot.
     mark: Mark,
-    /// The tables with moves that the snapshot may lack.
+    /// The tables with moves that the snapshot may lack, or whose moved rows differ from it.
     moved: u64,
     /// The tables that the transaction has written since the snapshot.
     written: u64,
@@ -31,9 +34,21 @@ impl MovedFollowers {
         self.written |= tables;
         self.is_current = false;
     }
+
+    /// Records that the transaction has moved rows of the table that differ from those in its snapshot.
+    pub fn record_outdated(&mut self, table: &str) {
+        let bit = Changes::bit(table.as_bytes());
+        self.moved |= bit;
+        self.record_write(bit);
+    }
 }
 
 impl Session<'_> {
+    /// `None` unless the transaction has a snapshot of all shards.
+    pub fn moved_followers(&mut self) -> Option<&mut MovedFollowers> {
+        self.shards.transaction.as_mut()?.views.moves.as_deref_mut()
+    }
+
     /// Precedes a plain read. Fails if it could show the transaction's writes beside rows that have moved.
     pub(super) async fn check_moved_followers(
         &mut self,
@@ -42,15 +57,15 @@ impl Session<'_> {
     ) -> Result<(), SqlError> {
         let (router, views) = (self.router, &mut self.shards.begin().views);
         let Some(moves) = &mut views.moves else { return Ok(()) };
-        let family = statement.follower_bits(catalog);
-        if family & moves.written == 0 {
+        let family = statement.follower_changes(catalog);
+        if family.written & moves.written == 0 {
             return Ok(());
         }
         if !moves.is_current {
             moves.moved |= Box::pin(router.changes_after(&moves.mark)).await?.moved;
             moves.is_current = true;
         }
-        match family & moves.moved {
+        match family.moved & moves.moved {
             0 => Ok(()),
             _ => Err(rolled_back(
                 "rows that the transaction has written may have moved to another shard since its snapshot",

@@ -3,6 +3,7 @@
 //! Foreign keys must see an update. So the deletion runs without them, and the router applies their `ON
 //! UPDATE`. The rows that follow it move along.
 
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::slice;
 
 use synod_mysql_wire::{Format, SqlError};
@@ -95,11 +96,14 @@ impl Steps<'_, '_> {
         self.session.set_variable("time_zone", "'+00:00'");
         let all = table.selected(&table.columns(|_| true));
         let mut selected = self.select(&[b"SELECT ", &all, &rows, b" FOR UPDATE"]).await?;
+        let (in_snapshot, mut current) =
+            (Box::pin(self.checksum_in_snapshot(&[b"SELECT ", &all, &rows])).await?, 0);
         if selected.row_count > 0 {
             self.begin_relocation(&table)?;
             self.execute(&[b"DELETE", &rows]).await?;
         }
         while let Some(batch) = self.next_batch(&mut selected)? {
+            current = add_to_checksum(current, &batch);
             self.execute(&[b"INSERT", &table.insertion(&batch)]).await?;
             for (follower, parent) in catalog.followers(name) {
                 for at in table.named(slice::from_ref(&parent.column)) {
@@ -108,7 +112,28 @@ impl Steps<'_, '_> {
                 }
             }
         }
+        if in_snapshot.is_some_and(|checksum| checksum != current)
+            && let Some(moves) = self.session.moved_followers()
+        {
+            moves.record_outdated(name);
+        }
         Ok(())
+    }
+
+    /// The checksum of a plain read's rows. `None` unless the transaction has a snapshot of all shards.
+    async fn checksum_in_snapshot(&mut self, query: &[&[u8]]) -> Result<Option<u64>, SqlError> {
+        // The client never sees these rows, so the check for moved followers must not fail the read.
+        let open = self.session.shards.transaction.as_mut();
+        let Some(moves) = open.and_then(|open| open.views.moves.take()) else { return Ok(None) };
+        let result = self.select(query).await;
+        if let Some(open) = &mut self.session.shards.transaction {
+            open.views.moves = Some(moves);
+        }
+        let (mut selected, mut checksum) = (result?, 0);
+        while let Some(batch) = self.next_batch(&mut selected)? {
+            checksum = add_to_checksum(checksum, &batch);
+        }
+        Ok(Some(checksum))
     }
 
     /// The statement that does what the key demands. `None` if the row has no children.
@@ -195,4 +220,10 @@ impl Steps<'_, '_> {
         }
         Ok(Some(row))
     }
+}
+
+/// The result does not depend on the order of the rows.
+fn add_to_checksum(checksum: u64, rows: &[Values]) -> u64 {
+    let hasher = BuildHasherDefault::<DefaultHasher>::new();
+    rows.iter().map(|row| hasher.hash_one(row)).fold(checksum, u64::wrapping_add)
 }

@@ -164,6 +164,8 @@ fn a_table_can_follow_a_row_through_the_key_of_another_follower() {
     let mut pair = Pair::new(&deployment);
     pair.run(&deployment, SCHEMA);
     pair.run(&deployment, INDIRECT_KEYS);
+    pair.split.execute("SET foreign_key_checks = 0");
+    assert_eq!(pair.split.error("INSERT INTO shipments VALUES (3, 10, 9, NULL)").code, 1452);
     pair.compare_tables();
 }
 
@@ -184,13 +186,18 @@ INSERT INTO positions VALUES (99, 1) => 1452
 DELETE FROM orders WHERE id > 10
 CREATE TABLE carriers (id INT PRIMARY KEY)
 ALTER TABLE shipments ADD FOREIGN KEY (carrier) REFERENCES carriers (id)
+ALTER TABLE shipments MODIFY n INT NULL => give up the split
 ? users: id % 2, shipments: order_id follows orders, carriers: copied
 UPDATE orders SET user = 2
 SELECT shipments.id, user FROM shipments JOIN orders ON orders.id = order_id
 SET foreign_key_checks = 0
 TRUNCATE positions => could lose the parents
 UPDATE positions SET n = 2 => could lose the parents
-INSERT INTO shipments VALUES (3, 10, 9, NULL) => only the foreign key
+INSERT IGNORE INTO shipments VALUES (3, 10, 9, NULL) => only the foreign key
+LOCK TABLES shipments WRITE
+INSERT INTO shipments VALUES (3, 10, 1, NULL)
+UNLOCK TABLES
+SELECT @@foreign_key_checks
 UPDATE shipments SET n = 9 => only the foreign key
 UPDATE shipments SET carrier = NULL
 UPDATE orders SET user = 1
@@ -247,6 +254,7 @@ fn a_transaction_never_reads_its_writes_beside_rows_that_have_moved() {
             "UPDATE parts SET id = 7 WHERE id = 1",
             "DELETE FROM items WHERE code = 'a'",
             "INSERT INTO parts VALUES (7, 'a')",
+            "DELETE FROM users WHERE id < 3",
         ] {
             for moves in [false, true] {
                 client.execute(begin);
@@ -263,6 +271,49 @@ fn a_transaction_never_reads_its_writes_beside_rows_that_have_moved() {
         }
     }
 }
+
+#[test]
+fn a_transaction_that_moves_a_parent_never_reads_later_changes_of_its_followers() {
+    let Some(deployment) = Deployment::start(1, 1, 2) else { return };
+    let (mut client, mut other) = (split_family(&deployment).split, deployment.connect());
+    let read = "SELECT SUM(id) FROM parts";
+    for begin in ["BEGIN", "START TRANSACTION WITH CONSISTENT SNAPSHOT"] {
+        for (change, is_moved) in [
+            ("UPDATE parts SET id = id + 10 WHERE item = 'b'", false),
+            ("UPDATE parts SET id = id + 10 WHERE item = 'a'", true),
+            ("DELETE FROM parts WHERE item = 'a'", true),
+            ("INSERT INTO parts VALUES (1, 'a')", true),
+        ] {
+            client.execute(begin);
+            let before = client.rows(read);
+            other.execute(change);
+            client.execute("UPDATE orders SET user = 2 WHERE id = 10");
+            let expected = if is_moved { Err(code::DEADLOCK) } else { Ok(before) };
+            let found = client.try_rows(read).map_err(|error| error.code);
+            assert_eq!(found, expected, "{begin}; {change}");
+            client.execute("ROLLBACK");
+        }
+    }
+}
+
+#[test]
+fn followers_return_with_a_parent_that_a_migration_has_moved_away() {
+    let Some(deployment) = Deployment::start(1, 1, 2) else { return };
+    let mut pair = split_family(&deployment);
+    pair.run(&deployment, NEW_KEY_TYPE);
+    pair.compare_tables();
+}
+
+const NEW_KEY_TYPE: &str = "
+INSERT INTO users VALUES (100)
+INSERT INTO orders VALUES (20, 100)
+ALTER TABLE orders DROP FOREIGN KEY orders_ibfk_1
+ALTER TABLE orders MODIFY user VARCHAR(2) => 1406
+? orders: user % 2, items: order_id follows orders, parts: item follows items
+ALTER TABLE orders CHANGE user buyer VARCHAR(36) => give up the split
+ALTER TABLE orders MODIFY user VARCHAR(36)
+? orders: hash(user) % 2, items: order_id follows orders, parts: item follows items
+SELECT p.id, user FROM parts p JOIN items ON code = item JOIN orders o ON o.id = order_id";
 
 #[test]
 fn rows_move_under_the_table_locks_that_one_server_needs() {
@@ -285,6 +336,9 @@ UPDATE users SET id = 6 WHERE id = 1 => 1451
 DELETE FROM cards => 1099
 LOCK TABLES cards c WRITE
 UPDATE cards c SET user = 2
+LOCK TABLES items WRITE
+INSERT INTO items VALUES ('a', 10) => 1062
+INSERT INTO items VALUES ('z', 99) => 1452
 UNLOCK TABLES
 SELECT code, user FROM items JOIN orders ON id = order_id";
 
