@@ -42,7 +42,7 @@ pub use memory::half_of_this_machine;
 pub use metrics::JobMetrics;
 pub use options::{JobsOptions, TooLittleMemory};
 pub use permissions::check_job_records;
-pub use query::{read_job, read_jobs, read_jobs_within};
+pub use query::{read_job, read_jobs, read_jobs_within, unfinished_jobs_using};
 pub use redaction::redact_row;
 pub use service::JOBS_PAUSED_KEY;
 pub use stores::{

@@ -110,8 +110,16 @@ impl Writer<'_> {
     }
 
     fn check_put(&mut self, put: &PutRequest) -> Result<(), AuthRefusal> {
+        let key = Key::parse(&put.key);
+        // A team can cancel its job even after it has lost a permission that the job needs.
+        if let Some(Key::Job(job, JobKey::Cancel)) = &key
+            && let Some(team) = self.auth.team_of(self.who)
+            && job.split_team().0 == Some(team)
+        {
+            return Ok(());
+        }
         self.check_key(&put.key)?;
-        match Key::parse(&put.key) {
+        match key {
             Some(Key::Job(_, JobKey::Record)) if !put.ignore_value => self.check_record(&put.value),
             Some(Key::Job(_, JobKey::Record | JobKey::Cancel)) => Ok(()),
             // The other records name workers and their addresses, so a team must not write them.

@@ -4,13 +4,14 @@
 
 use bytes::Bytes;
 use synod_base::Revision;
+use synod_base::teams::owner_of_key;
 use synod_client::{ClientError, Consistency, Kv, retry_if_compacted};
 use synod_jobs::cluster::names::{JobKey, Key, PREFIX};
 use synod_jobs::cluster::records::decode;
 use synod_jobs::cluster::{JobId, JobRecord, View};
 use synod_state::kv::{KeyRange, KeyValue, RangeRequest};
 
-use crate::permissions::{JOBS, part_below};
+use crate::permissions::{JOBS, needed_for, part_below};
 
 /// Records read at once.
 const PAGE_RECORDS: i64 = 500;
@@ -24,6 +25,18 @@ pub async fn read_jobs<K: Kv>(kv: &K) -> Result<View, ClientError> {
 pub async fn read_jobs_within<K: Kv>(kv: &K, readable: &[KeyRange]) -> Result<View, ClientError> {
     let read = || read_jobs_once(kv, readable, Consistency::Linearizable);
     retry_if_compacted(read, |error| Some(error)).await
+}
+
+/// The unfinished jobs that belong to a team, or that read or write one of its objects.
+pub async fn unfinished_jobs_using<K: Kv>(kv: &K, team: &str) -> Result<Vec<JobId>, ClientError> {
+    let view = read_jobs(kv).await?;
+    let jobs = view.active().filter(|(id, _, job)| {
+        id.split_team().0 == Some(team)
+            || needed_for(&job.record.spec)
+                .iter()
+                .any(|permission| owner_of_key(&permission.range.key) == Some(team))
+    });
+    Ok(jobs.map(|(id, ..)| id.clone()).collect())
 }
 
 /// Like `read_jobs`, with the given consistency.

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use synod::client::{ClientError, RequestError};
 use synod_base::readable::size;
-use synod_base::teams::prefix;
+use synod_base::teams::{owner, prefix};
 
 use super::admin_api::{Api, Resource};
 use super::connect::{Cluster, block_on};
@@ -142,16 +142,26 @@ pub async fn own_prefix(cluster: &Cluster, refusal: ClientError) -> Result<Strin
     if !is_denial(&refusal) {
         return Err(refusal.into());
     }
+    let team = listing(cluster).await?.and_then(|listing| listing.member_of);
+    team.map(|team| prefix(&team)).ok_or_else(|| refusal.into())
+}
+
+/// The prefixes of the teams in which to look first for an ID that several have used: the user's team, and
+/// then the one whose prefix the ID has.
+pub async fn preferred_prefixes(cluster: &Cluster, id: &str) -> Result<Vec<String>, Failure> {
+    let Some(Listing { teams, member_of, .. }) = listing(cluster).await? else {
+        return Ok(Vec::new());
+    };
+    let mut names = teams.into_iter().map(|team| team.name);
+    let of_id = names.find(|name| owner(id.as_bytes()) == Some(name.as_str()));
+    Ok(member_of.into_iter().chain(of_id).map(|name| prefix(&name)).collect())
+}
+
+async fn listing(cluster: &Cluster) -> Result<Option<Listing>, Failure> {
     let response = Api::new(cluster)?.send(None, Method::GET, TEAMS.path, Default::default()).await;
     let response = response.map_err(Failure::Failed)?;
     // A server without teams has no such route.
-    let listing = serde_json::from_slice(response.body())
-        .ok()
-        .filter(|_| response.status() == StatusCode::OK);
-    listing
-        .and_then(|listing: Listing| listing.member_of)
-        .map(|team| prefix(&team))
-        .ok_or_else(|| refusal.into())
+    Ok(serde_json::from_slice(response.body()).ok().filter(|_| response.status() == StatusCode::OK))
 }
 
 fn is_denial(error: &ClientError) -> bool {

@@ -153,7 +153,10 @@ impl InstanceArgs {
         let remote = self.cluster.connect()?;
         let service = match &self.service {
             Some(service) => service.clone(),
-            None => service_of(&view_of_all(&self.cluster, &remote).await?, &self.id)?,
+            None => {
+                let view = view_of_all(&self.cluster, &remote).await?;
+                service_of(&self.cluster, &view, &self.id).await?
+            }
         };
         Ok((Registry::new(&remote), service))
     }
@@ -168,9 +171,16 @@ async fn view_of_all(cluster: &Cluster, remote: &Remote) -> Result<View, Failure
     Ok(View::open(remote, KeyRange::prefix(format!("{}{prefix}", keys::SERVICES))).await?)
 }
 
-fn service_of(view: &View, id: &str) -> Result<String, Failure> {
+async fn service_of(cluster: &Cluster, view: &View, id: &str) -> Result<String, Failure> {
     let mut services: Vec<String> =
         view.read(|all| all.find(id).map(|listed| listed.instance.service.clone()).collect());
+    if services.len() > 1 {
+        for prefix in teams::preferred_prefixes(cluster, id).await? {
+            if services.iter().any(|service| service.starts_with(&prefix)) {
+                services.retain(|service| service.starts_with(&prefix));
+            }
+        }
+    }
     if services.len() > 1 {
         let services = services.join(" and ");
         return Err(Failure::WrongUse(format!(

@@ -10,7 +10,7 @@ use synod_kafka_wire::messages::*;
 use synod_testkit::kafka_connection::Connection;
 use synod_testkit::port::Ports;
 use synod_testkit::process::Process;
-use synod_testkit::{redis, synod};
+use synod_testkit::{TIMEOUT, redis, synod, wait_for};
 
 use super::teams::{SECRET, Teams, has_secret};
 use Step::{Cli, Http, Kafka, Redis, RootPut};
@@ -324,6 +324,50 @@ fn a_teams_jobs_write_to_its_topics_and_directories() {
     assert!(teams.run("shop", "topics consume shop--counts").unwrap().contains('2'));
     teams.run("root", "teams delete shop").unwrap();
     assert!(!teams.run("root", "topics groups").unwrap().contains("shop"));
+}
+
+#[test]
+fn no_job_on_a_teams_objects_outlasts_the_team() {
+    let teams = Teams::start(&[]);
+    ["shop", "blog"].into_iter().for_each(|name| teams.create(name));
+    for name in ["shop", "news"] {
+        teams.web("root").send("PUT", &format!("/synod/v1/files/{name}--in/a"), "a\n");
+    }
+    teams.run("root", "roles grant team:blog read key synod/fs/shop-- --prefix").unwrap();
+    let has_state = |id: &str, state: &str| {
+        let list = teams.run("root", "jobs list").unwrap();
+        list.lines().any(|line| line.contains(id) && line.contains(state)).then_some(())
+    };
+    let start = |user: &str, team: &str, input: &str| {
+        let mut job = synod(&["streaming", "-input", input, "-output", &format!("{user}-out")]);
+        job.args(["-mapper", "sleep 600", "-reducer", "NONE", "-background"]);
+        job.args(["--endpoints", &teams.cluster.endpoints()]).current_dir(teams.cluster.folder());
+        job.env("SYNOD_USER", format!("{user}:pw")).env("SYNOD_JOB_TEAM", team);
+        let output = job.output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        let id = printed.split_whitespace().find(|word| word.starts_with(&format!("{team}--")));
+        let id = id.unwrap().to_owned();
+        wait_for("the job to run", TIMEOUT, || has_state(&id, "running"));
+        id
+    };
+    start("shop", "shop", "synod://shop--in");
+    let foreign = start("blog", "blog", "synod://shop--in");
+    let unrelated = start("root", "blog", "synod://news--in");
+    let output = teams.cluster.folder().join("shop-out");
+    assert!(output.exists());
+
+    teams.run("root", "teams delete shop").unwrap();
+    assert!(has_state(&foreign, "cancel").is_some());
+    assert!(has_state(&unrelated, "running").is_some());
+    wait_for("the removal of the output", TIMEOUT, || (!output.exists()).then_some(()));
+    teams.create("shop");
+    teams.assert_refused("root", "teams create news", &format!("in use by the job {unrelated}"));
+
+    // Its team may cancel this job, although it cannot read the input.
+    teams.assert_refused("shop", &format!("jobs cancel {unrelated}"), "permission denied");
+    teams.run("blog", &format!("jobs cancel {unrelated}")).unwrap();
+    wait_for("the end of the job", TIMEOUT, || has_state(&unrelated, "cancel"));
 }
 
 #[test]

@@ -149,6 +149,46 @@ fn a_team_drains_its_instances_and_another_cannot_remove_the_routers_that_it_wai
 }
 
 #[test]
+fn the_proxy_of_a_team_at_its_quota_does_not_hold_up_the_drains_of_another() {
+    let teams = Teams::start();
+    teams.run("root", "mesh grant blog--api --role team:blog");
+    let _proxy = teams.0.caller("blog--api", "--user blog:pw");
+    until("the proxy's status", || {
+        teams.run("shop", "get synod/routers//blog--api/ --prefix").contains("mesh proxy")
+    });
+    teams.run("root", "teams alter blog --quota 1");
+    until("the quota", || {
+        !teams.0.command("put blog--a x --user blog:pw").output().unwrap().status.success()
+    });
+    // These statuses take the team beyond its allowance for changes of state.
+    teams.web("blog").send("POST", "/v3/lease/grant", r#"{"ID":7,"TTL":600}"#).is(200);
+    let put = format!("put synod/routers//blog--api/7 {}", "x".repeat(100_000));
+    for _ in 0..3 {
+        teams.run("blog", &format!("{put} --lease 7"));
+    }
+    assert_contains(&teams.fail("blog", "put synod/routers//blog--api/8 x"), "space");
+    teams.run("shop", "services register shop--web 127.0.0.1:1 --id shop--1");
+    teams.run("shop", "services drain shop--1 --wait=30s");
+}
+
+#[test]
+fn an_id_that_two_teams_use_means_the_instance_of_the_users_team_or_else_of_the_ids() {
+    let teams = Teams::start();
+    teams.run("root", "mesh grant shop--web --role team:shop");
+    for (id, user) in [("web-1", "shop"), ("shop--1", "root")] {
+        for team in ["shop", "blog"] {
+            teams.run(team, &format!("services register {team}--web 127.0.0.1:1 --id {id}"));
+        }
+        if user == "shop" {
+            assert_contains(&teams.fail("root", "services drain web-1"), "--service");
+        }
+        teams.run(user, &format!("services deregister {id}"));
+        assert!(!teams.run("root", "services list shop--web").contains(id), "{id}");
+        assert_contains(&teams.run("root", "services list blog--web"), id);
+    }
+}
+
+#[test]
 fn creating_a_team_that_has_lost_its_role_gives_it_access_to_its_data_again() {
     let teams = Teams::start();
     teams.run("shop", "put shop--key kept");

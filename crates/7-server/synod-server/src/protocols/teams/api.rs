@@ -136,7 +136,10 @@ impl TeamApi {
         if existing.is_some() {
             self.alter(name, quota, max_partitions).await?;
             self.restore_members(name, password).await?;
-            return Ok(Some(format!("team {name} existed without its role, and keeps its data")));
+            return Ok(Some(format!(
+                "team {name} existed without its role, and keeps its data; repeat any further \
+                 grants to that role, such as `synod mesh grant`"
+            )));
         }
         let unavailable =
             |why| ObjectError::new(StatusCode::SERVICE_UNAVAILABLE, format!("cannot check {why}"));

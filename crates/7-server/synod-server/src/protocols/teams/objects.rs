@@ -13,6 +13,7 @@ use synod_base::teams::{self, KINDS, Kind, Storage};
 use synod_client::{Consistency, Kv};
 use synod_files::objects::DRAFT_PREFIX;
 use synod_files::{FileError, FileInfo, List};
+use synod_jobs::cluster::{JobId, names};
 use synod_registry::Registry;
 use synod_routing::mesh::rules::action;
 use synod_routing::route::Route;
@@ -20,6 +21,7 @@ use synod_routing::store::RouteStore;
 use synod_routing::table::RouteTable;
 use synod_state::kv::{Change, KeyRange, KeyValue, RangeRequest};
 use synod_tables::{TEAM_PREFIX, TeamState};
+use synod_worker::{cancel_job, unfinished_jobs_using};
 
 use super::Teams;
 
@@ -34,6 +36,9 @@ pub(super) struct Deletion<'a> {
 impl Teams {
     /// Describes an object with the team's prefix, if there is one. The catalog checks its own records.
     pub(super) async fn any_object(&self, team: &str) -> Result<Option<String>, String> {
+        if let Some(id) = self.jobs(team).await?.first() {
+            return Ok(Some(format!("the job {id}")));
+        }
         for kind in KINDS {
             if kind.storage != Storage::MeshRules
                 && let Some(first) =
@@ -87,6 +92,12 @@ impl Teams {
             Some(deletion) => deletion.revoke_access().await,
             None => Ok(()),
         }
+    }
+
+    /// A job's rights are checked only when it is submitted, so each of these could reach the objects of
+    /// the next team with this name.
+    async fn jobs(&self, team: &str) -> Result<Vec<JobId>, String> {
+        unfinished_jobs_using(&self.kv, team).await.map_err(|error| format!("the jobs: {error}"))
     }
 
     async fn any_file(&self, team: &str) -> Result<Option<String>, FileError> {
@@ -180,17 +191,36 @@ impl Deletion<'_> {
     /// Deletes all objects, and then frees the name. It fails while some are still ending.
     pub async fn finish(&self) -> Result<(), String> {
         self.revoke_access().await?;
+        // The data is deleted even while jobs cannot end, for example in a full store. Their records stay
+        // until then, because the coordinator needs them to remove temporary files.
+        let jobs_ended = self.end_jobs().await;
         for kind in KINDS {
+            if jobs_ended.is_err() && kind.key_prefix.starts_with(names::PREFIX) {
+                continue;
+            }
             self.delete_stored(kind).await.map_err(|why| failed(kind, why))?;
             if kind.storage != Storage::MeshRules {
                 let change = self.guarded().delete_prefix(kind.keys_of(self.name));
                 self.teams.kv.txn(change.into_txn()).await.map_err(|error| failed(kind, error))?;
             }
         }
+        jobs_ended?;
         if let Some(object) = self.teams.any_object(self.name).await? {
             return Err(format!("the team still has {object}"));
         }
         self.teams.router.remove_team(self.name, self.id).await.map_err(|error| error.to_string())
+    }
+
+    /// Cancels all jobs that use the team's objects. It succeeds only if there were none left.
+    async fn end_jobs(&self) -> Result<(), String> {
+        let jobs = self.teams.jobs(self.name).await?;
+        let Some(first) = jobs.first() else { return Ok(()) };
+        self.confirm().await?;
+        for id in &jobs {
+            let canceled = cancel_job(&self.teams.kv, id).await;
+            canceled.map_err(|error| format!("cannot cancel the job {id}: {error}"))?;
+        }
+        Err(format!("the job {first} is canceled, but no worker has ended it yet"))
     }
 
     async fn delete_stored(&self, kind: Kind) -> Result<(), String> {

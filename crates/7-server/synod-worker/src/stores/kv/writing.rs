@@ -103,10 +103,12 @@ impl<K: Kv> OutputStore for KeyRanges<K> {
         let (mut last, mut source, mut known_owner) = (None, None, None);
         loop {
             let (mark, revision) = place.mark()?;
-            let ours = mark.filter(|mark| mark.job == files.mark);
-            let Some(mark) = ours else {
-                return Err(place.failed("another job has claimed this output".to_owned()));
+            let Some(mark) = mark else {
+                return Err(place.failed("the job's claim on this output was deleted".to_owned()));
             };
+            if mark.job != files.mark {
+                return Err(place.failed("another job has claimed this output".to_owned()));
+            }
             if mark.manifest.is_some() {
                 self.end_local(&place, files.mark);
                 return Ok(());
