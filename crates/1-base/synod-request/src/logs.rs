@@ -65,6 +65,9 @@ pub struct LogPage {
     pub after: LogStart,
     /// Each with its term. A membership change is empty, because a restored group has other members.
     pub entries: Vec<(Term, Bytes)>,
+    /// The payloads of the coordination group's membership changes. A restored cluster looks for its original
+    /// at the addresses in them.
+    pub member_changes: Vec<(LogIndex, Bytes)>,
 }
 
 /// How far a backup has the log or the state of a partition.
@@ -120,5 +123,5 @@ wire!(enum LogCall {
 wire!(struct LogReport { terms, leaders });
 wire!(struct LeaderLog { group, term, committed, last, voters, voters_outgoing });
 wire!(struct LogRange { group, after, last });
-wire!(struct LogPage { group, after, entries });
+wire!(struct LogPage { group, after, entries, member_changes });
 wire!(struct PartitionPosition { group, kind, position });

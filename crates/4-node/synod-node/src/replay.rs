@@ -1,12 +1,14 @@
 //! [`StoreReplay`]: applies logged entries to a copy of the coordination group's state, without a node.
 //!
-//! It covers keys, leases and users. A restored cluster has its own members and format.
+//! It covers keys, leases, users and the members' peer URLs. A restored cluster has its own members and
+//! format, but looks for its original at those URLs.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use synod_base::{DecodeError, Encoder, LogStart, Wire};
+use synod_base::{DecodeError, Decoder, Encoder, LogStart, ProposalId, Wire};
+use synod_consensus::MembershipChange;
 use synod_request::logs::LogPage;
 use synod_state::Machine;
 use synod_state::auth::{Auth, Identity};
@@ -14,7 +16,7 @@ use synod_state::kv::{Command, Kv};
 use synod_storage::engine::{Engine, EngineError, EngineRead, Space, WriteBatch};
 
 use crate::apply::check_command;
-use crate::item::{self, Item};
+use crate::item::{self, ChangeOp, Item};
 use crate::meta::{Applied, RecoveryMarkers};
 
 /// The key-value store in an engine that no node serves from.
@@ -82,6 +84,11 @@ impl StoreReplay {
             let malformed = |error: DecodeError| {
                 damaged(format_args!("entry {} of the key-value store: {error}", position.index))
             };
+            if let Some((_, change)) =
+                page.member_changes.iter().find(|(index, _)| *index == position.index)
+            {
+                self.change_members(change.clone(), &mut batch).map_err(malformed)?;
+            }
             for (_, item) in item::unpack(payload.clone()).map_err(malformed)? {
                 self.apply_item(Item::from_bytes(item).map_err(malformed)?, &mut batch)?;
             }
@@ -113,11 +120,34 @@ impl StoreReplay {
                 Ok(())
             }
             Item::Follow(command) => self.kv.follow(&command, &mut self.auth, batch).map(drop),
-            Item::Attributes { .. }
-            | Item::PeerUrls { .. }
-            | Item::Change(_)
-            | Item::Format { .. } => Ok(()),
+            Item::PeerUrls { member, peer_urls } => {
+                if let Some(known) = self.applied.members.get_mut(&member) {
+                    known.peer_urls = peer_urls;
+                    self.applied.save_members(batch);
+                }
+                Ok(())
+            }
+            Item::Attributes { .. } | Item::Change(_) | Item::Format { .. } => Ok(()),
         }
+    }
+
+    /// Takes the payload of a membership entry. One without a context adds and removes no member.
+    fn change_members(
+        &mut self,
+        payload: Bytes,
+        batch: &mut WriteBatch,
+    ) -> Result<(), DecodeError> {
+        let context = MembershipChange::decode(&mut Decoder::new(payload))?.context;
+        if context.is_empty() {
+            return Ok(());
+        }
+        match <(ProposalId, ChangeOp)>::from_bytes(context)?.1 {
+            ChangeOp::Add(member) => self.applied.members.insert(member.id, member),
+            ChangeOp::Remove(id) => self.applied.members.remove(&id),
+            ChangeOp::Promote(_) | ChangeOp::SetProtocol(_) => return Ok(()),
+        };
+        self.applied.save_members(batch);
+        Ok(())
     }
 
     fn execute(

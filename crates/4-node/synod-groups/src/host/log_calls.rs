@@ -134,7 +134,8 @@ impl PartitionHost {
             if size_bytes >= ANSWER_BYTES {
                 break;
             }
-            let mut page = LogPage { group, after, entries: Vec::new() };
+            let mut page =
+                LogPage { group, after, entries: Vec::new(), member_changes: Vec::new() };
             let core = match self.replicas.get(&group) {
                 Some(replica) => Some(&*replica.core as &dyn Core),
                 None => (group == COORDINATION).then_some(coordination),
@@ -158,7 +159,13 @@ impl PartitionHost {
                 }
                 let payload = match entry.kind {
                     EntryKind::Normal => entry.payload.clone(),
-                    EntryKind::Membership => Bytes::new(),
+                    EntryKind::Membership => {
+                        if group == COORDINATION {
+                            size_bytes += entry.payload.len();
+                            page.member_changes.push((entry.index, entry.payload.clone()));
+                        }
+                        Bytes::new()
+                    }
                 };
                 size_bytes += ENTRY_OVERHEAD_BYTES + payload.len();
                 page.entries.push((entry.term, payload));

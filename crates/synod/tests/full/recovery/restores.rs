@@ -71,6 +71,17 @@ fn a_cluster_and_each_kind_of_part_are_restored_as_of_a_moment() {
 }
 
 #[test]
+fn a_copy_looks_for_its_original_at_a_member_that_has_joined_since_the_base() {
+    let (source, port) = (Source::start(1, "1h", &[]), Ports::claim(1));
+    source.checkpoint();
+    let address = port.address(0);
+    source.cli(&format!("members add late http://{address} --learner"));
+    let moment_ms = source.checkpoint();
+    let (copy, _) = source.try_restore(&source.location, moment_ms, &["--copy"]).unwrap();
+    has(&value(&copy, "get synod/backup/original"), &address);
+}
+
+#[test]
 fn users_have_the_passwords_of_the_moment_and_their_writes_are_replayed() {
     let source = Source::start(1, "1h", &[]);
     let node = &source.cluster.nodes[0];
