@@ -162,6 +162,9 @@ pub enum Command {
     /// Answers `Nothing` if the partition has a task or a success with this ID.
     Import {
         item: Item,
+        /// The item takes the place of a task with its ID that is not running. Without such a task, the
+        /// answer is `Nothing`.
+        replace: bool,
         now_ms: u64,
     },
     /// Evaluates a transaction's steps, and locks their IDs until `Decide`.
@@ -361,7 +364,7 @@ wire!(enum Command {
     11 => ClaimSkipping { id, limit, now_ms, suspects },
     12 => ClaimWithin { id, limit, now_ms, suspects, limits },
     13 => Add { tasks, submitted_ms, now_ms },
-    14 => Finish { endings, now_ms }, 15 => Import { item, now_ms },
+    14 => Finish { endings, now_ms }, 15 => Import { item, replace, now_ms },
     16 => Prepare { id, part, now_ms }, 17 => Decide { ids, commit, now_ms },
 });
 wire!(struct ClaimLimits { running, per_second });

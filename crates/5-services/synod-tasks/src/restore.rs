@@ -1,8 +1,8 @@
 //! [`QueueRestore`]: writes what a backup has of a queue into a queue that may be in use.
 //!
-//! A task is identified by its ID, because its key changes with its state. Each is written in one step that
-//! overwrites nothing: to the queue's first partition if its partitions take all tasks, and otherwise to its
-//! keys.
+//! A task is identified by its ID, because its key changes with its state. Each is written in one step: to
+//! the queue's first partition if its partitions take all tasks, and otherwise to its keys. A replacement is
+//! one step too, so a refusal leaves the queue's own task.
 
 use std::collections::BTreeSet;
 
@@ -20,6 +20,7 @@ use crate::damaged::{has_valid_id, record_in, tasks_in};
 use crate::inspection::TaskStatus;
 use crate::keys::KeyKind;
 use crate::limits::Limits;
+use crate::lookup::{Located, Location, Wanted};
 use crate::names;
 use crate::partitions::{from_queued, to_queued};
 use crate::queue::{Queue, TaskError};
@@ -143,7 +144,7 @@ impl QueueItem {
 
 impl<K: Kv> QueueRestore<K> {
     /// With `replace`, the backup's settings and tasks take the place of the queue's, except for the tasks
-    /// that are running or have succeeded.
+    /// that are running, have succeeded, or are stored in keys.
     pub async fn begin(queue: Queue<K>, replace: bool) -> Result<Self, TaskError> {
         use TaskStatus::{Dead, Later, Ready, Running, Waiting};
         queue.kv.cluster_clock().wait().await?;
@@ -168,6 +169,9 @@ impl<K: Kv> QueueRestore<K> {
     /// Several calls may run at once.
     pub async fn write(&self, item: QueueItem) -> Result<Restored, TaskError> {
         let is_written = match item {
+            QueueItem::Task { task, is_dead } if self.replace && self.ids.contains(&task.id) => {
+                return self.replace_task(*task, is_dead).await;
+            }
             QueueItem::Task { task, is_dead } => self.write_task(*task, is_dead).await?,
             QueueItem::Success { id, result } => {
                 let text = |value| record_in::<String>(&KeyValue { value, ..Default::default() });
@@ -208,18 +212,44 @@ impl<K: Kv> QueueRestore<K> {
         if kv.get(keys.one(KeyKind::Name, item.id())).await?.1.is_some() {
             return Ok(false);
         }
-        let command = Command::Import { item, now_ms: self.queue.now() };
+        let command = Command::Import { item, replace: false, now_ms: self.queue.now() };
         Ok(partitions.write(0, command).await? == Answer::Done)
+    }
+
+    fn renewed(&self, task: TaskRecord) -> TaskRecord {
+        let instance = if task.is_named { 0 } else { self.instance };
+        TaskRecord { started_ms: 0, instance, ..task }
+    }
+
+    /// Only the partition that has the current task can replace it in one step.
+    async fn replace_task(&self, task: TaskRecord, is_dead: bool) -> Result<Restored, TaskError> {
+        let queue = &self.queue;
+        queue.check_format(std::slice::from_ref(&task)).await?;
+        let task = Box::new(to_queued(self.renewed(task)));
+        let partition = match Box::pin(queue.locate(&task.id, Wanted::Any)).await? {
+            None | Some(Located { status: TaskStatus::Running, .. }) => {
+                return Ok(Restored::Refused(HAS_BEGUN));
+            }
+            Some(Located { location: Location::Partition { partition, .. }, .. })
+                if self.is_partitioned && (partition == 0 || !task.needs_first_partition()) =>
+            {
+                partition
+            }
+            Some(_) => return Ok(Restored::Refused(NOT_REPLACEABLE)),
+        };
+        let item = Item::Task { task, is_dead };
+        let command = Command::Import { item, replace: true, now_ms: queue.now() };
+        let is_written = queue.partitions.write(partition, command).await? == Answer::Done;
+        Ok(if is_written { Restored::Written } else { Restored::Refused(HAS_BEGUN) })
     }
 
     async fn write_task(&self, task: TaskRecord, is_dead: bool) -> Result<bool, TaskError> {
         let queue @ Queue { kv, keys, .. } = &self.queue;
         queue.check_format(std::slice::from_ref(&task)).await?;
-        if self.ids.contains(&task.id) && !(self.replace && queue.cancel(&task.id).await?) {
+        if self.ids.contains(&task.id) {
             return Ok(false);
         }
-        let instance = if task.is_named { 0 } else { self.instance };
-        let (task, now) = (TaskRecord { started_ms: 0, instance, ..task }, queue.now());
+        let (task, now) = (self.renewed(task), queue.now());
         if self.is_partitioned {
             return self.import(Item::Task { task: Box::new(to_queued(task)), is_dead }).await;
         }
@@ -267,6 +297,9 @@ impl<K: Kv> QueueRestore<K> {
 fn without_attempt(task: TaskRecord) -> TaskRecord {
     TaskRecord { begun: task.begun.saturating_sub(1), ..task }
 }
+
+const HAS_BEGUN: &str = "the queue's task with this ID is running or has ended";
+const NOT_REPLACEABLE: &str = "the queue's task with this ID cannot be replaced; cancel it first";
 
 /// An allowance for an item's numbers, its key and its index entries.
 const RECORD_BYTES: u64 = 128;

@@ -70,11 +70,11 @@ impl FileService {
         }
     }
 
-    /// The size in bytes of each team's files, and of the drafts among them.
-    pub async fn team_sizes(&self, teams: Vec<String>) -> Result<Vec<(u64, u64)>, FileError> {
+    /// The size in bytes of each team's files.
+    pub async fn team_sizes(&self, teams: Vec<String>) -> Result<Vec<u64>, FileError> {
         match self.partitions().await? {
             Some(all) => all.read_index(IndexQuery::TeamSizes(teams)).await,
-            None => Ok(vec![(0, 0); teams.len()]),
+            None => Ok(vec![0; teams.len()]),
         }
     }
 
@@ -99,12 +99,8 @@ impl FileService {
                 self.router.check_team_quota(team, TEAM_ENTRY_BYTES).await
             }
             Growth::Move(rename) => return Box::pin(self.check_moves_to_teams(all, rename)).await,
-            // A draft already counts for its team's quota, but has not displaced its deleted tables.
-            Growth::Publication(Publication { draft, .. }) => {
-                let Some(team) = owner(&draft.target) else { return Ok(()) };
-                Box::pin(self.router.check_room_to_restore(team, 0)).await
-            }
-            Growth::None => Ok(()),
+            // A draft already counts for its team's quota.
+            Growth::Publication(_) | Growth::None => Ok(()),
         };
         checked.map_err(to_file_error)
     }

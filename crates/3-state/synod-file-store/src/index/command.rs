@@ -124,8 +124,7 @@ pub enum IndexQuery {
     IdleMultiparts { before_ms: u64, idle_ms: u64 },
     /// Returns whether a bucket or any of its objects has an ACL.
     HasAcls(String),
-    /// Returns a `Vec<(u64, u64)>` with the size of each team's files and of the drafts among them. Since
-    /// format 6.
+    /// Returns a `Vec<u64>` with the size of each team's files. Since format 6.
     TeamSizes(Vec<String>),
 }
 

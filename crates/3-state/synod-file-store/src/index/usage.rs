@@ -27,8 +27,6 @@ struct Sizes {
     directories: ByName,
     /// A team also has files in the root, and drafts.
     teams: ByName,
-    /// The part of `teams` that is in drafts.
-    team_drafts: ByName,
 }
 
 type ByName = BTreeMap<String, u64>;
@@ -57,18 +55,10 @@ impl DirectorySizes {
         Ok(self.all(records)?.directories.get(directory).copied().unwrap_or(0))
     }
 
-    /// For each team, the size of all its files and that of the drafts among them.
-    pub fn of_teams(
-        &self,
-        records: &Records,
-        teams: &[String],
-    ) -> Result<Vec<(u64, u64)>, EngineError> {
-        let all = self.all(records)?;
-        let size = |sums: &ByName, team: &String| sums.get(team).copied().unwrap_or(0);
-        Ok(teams
-            .iter()
-            .map(|team| (size(&all.teams, team), size(&all.team_drafts, team)))
-            .collect())
+    /// For each team, the size of all its files.
+    pub fn of_teams(&self, records: &Records, teams: &[String]) -> Result<Vec<u64>, EngineError> {
+        let sizes = &self.all(records)?.teams;
+        Ok(teams.iter().map(|team| sizes.get(team).copied().unwrap_or(0)).collect())
     }
 
     /// The named directories, and the largest ones.
@@ -118,10 +108,8 @@ fn update(sizes: &mut Sizes, path: &str, bytes: u64, change: fn(u64, u64) -> u64
 }
 
 fn update_team(sizes: &mut Sizes, path: &str, bytes: u64, change: fn(u64, u64) -> u64) {
-    let in_draft = path.strip_prefix(DRAFT_PREFIX);
-    let team = teams::owner(in_draft.unwrap_or(path).as_bytes());
+    let team = teams::owner(path.strip_prefix(DRAFT_PREFIX).unwrap_or(path).as_bytes());
     update_sum(&mut sizes.teams, team, bytes, change);
-    update_sum(&mut sizes.team_drafts, in_draft.and(team), bytes, change);
 }
 
 fn update_sum(all: &mut ByName, name: Option<&str>, bytes: u64, change: fn(u64, u64) -> u64) {

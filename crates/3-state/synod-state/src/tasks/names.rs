@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use synod_base::{Wire, wire};
-use synod_request::tasks::{Answer, Item, QueuedTask};
+use synod_request::tasks::{Answer, Item, Place, QueuedTask};
 
 use super::keys::{
     EXPIRIES, canceled_key, dead_key, dependent_key, expiry_key, name_key, waiting_key,
@@ -59,14 +59,22 @@ impl QueuePartition {
         Ok(())
     }
 
-    pub(super) fn import(&mut self, item: &Item) -> Result<Answer> {
-        if self.taken_by(item.id())?.is_some() || self.find(item.id())?.is_some() {
+    pub(super) fn import(&mut self, item: &Item, replace: bool) -> Result<Answer> {
+        if replace {
+            let Some((key, task, Place::Listed(_))) = self.find(item.id())? else {
+                return Ok(Answer::Nothing);
+            };
+            self.cancel(&key, &task)?;
+            // A dead task can have the ID of one that is queued.
+            self.lists.take(&dead_key(item.id()))?;
+        } else if self.taken_by(item.id())?.is_some() || self.find(item.id())?.is_some() {
             return Ok(Answer::Nothing);
         }
         match item {
             // Another importer was faster, and the task has been canceled since.
             Item::Task { task, .. }
-                if task.features.is_scheduled
+                if !replace
+                    && task.features.is_scheduled
                     && self.lists.get(&canceled_key(&task.id, task.due_ms))?.is_some() =>
             {
                 return Ok(Answer::Nothing);

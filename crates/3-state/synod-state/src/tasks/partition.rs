@@ -161,9 +161,9 @@ impl Machine for QueuePartition {
                 self.use_features(*now_ms)?;
                 return self.end_all(endings.iter().map(|(ending, result)| (ending, &result[..])));
             }
-            Command::Import { item, now_ms } => {
+            Command::Import { item, replace, now_ms } => {
                 self.use_features(*now_ms)?;
-                return self.import(item);
+                return self.import(item, *replace);
             }
             Command::Prepare { id, part, now_ms } => {
                 self.use_features(*now_ms)?;
@@ -278,6 +278,9 @@ impl QueuePartition {
             }
             Command::Retry { id, .. } => self.prepared.holder_of(id).map(Answer::Locked),
             Command::Cancel { id, .. } => self.prepared.user_of(id).map(Answer::Locked),
+            Command::Import { item, replace: true, .. } => {
+                self.prepared.user_of(item.id()).map(Answer::Locked)
+            }
             Command::Import { item, .. } => self.prepared.holder_of(item.id()).map(Answer::Locked),
             _ => None,
         }

@@ -1,10 +1,8 @@
 //! Measures what each team stores, and purges the deleted tables for which its limits have no room.
 //!
-//! A deletion frees a team's quota at once. The table is then kept only while it fits beside the rest. A
-//! table that an undelete has replaced is never purged early, so it keeps counting.
-//!
-//! The draft of a restore counts towards the limits, but displaces no deleted table, because it may never be
-//! published. A restore whose result would displace one is refused.
+//! A deletion frees a team's quota at once. Its deleted tables have the same limits again, for themselves. So
+//! no write or restore can purge one, only a later deletion or a lower limit. A table that `--replace` has
+//! deleted is never purged early, so it keeps counting as the team's data.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, OnceLock, Weak};
@@ -17,7 +15,6 @@ use tokio::time::timeout;
 
 use super::Router;
 use super::quotas::{MAX_AGE, table_size};
-use crate::draft::is_draft;
 use crate::error::TableError;
 use crate::quota::QuotaTarget;
 use crate::table::{Scheme, Table, original_name};
@@ -25,15 +22,15 @@ use crate::team::{Team, owner_of_table};
 
 /// Knows the sizes of files, which are in tables that all teams share.
 pub trait FileSizes: Send + Sync {
-    /// For each team, the bytes of all its files and those of the drafts among them.
-    fn of_teams(&self, teams: Vec<String>) -> BoxFuture<'_, Result<Vec<(u64, u64)>, String>>;
+    /// For each team, the bytes of all its files.
+    fn of_teams(&self, teams: Vec<String>) -> BoxFuture<'_, Result<Vec<u64>, String>>;
 }
 
 #[derive(Debug, Default)]
 pub(super) struct TeamFiles {
     source: OnceLock<Weak<dyn FileSizes>>,
     /// By the team's ID. Writes to tables do not depend on the index of files being available.
-    last_known: Mutex<BTreeMap<u32, (u64, u64)>>,
+    last_known: Mutex<BTreeMap<u32, u64>>,
 }
 
 /// All teams, by name.
@@ -51,8 +48,6 @@ pub struct TeamReport {
     pub team: Team,
     pub quota_bytes: Option<u64>,
     pub usage: TeamUsage,
-    /// The part of `usage` that is in drafts.
-    drafts: TeamUsage,
     /// Its deleted tables that may be purged, newest first, each with its partitions and bytes.
     deleted: Vec<(DeletionMark, usize, u64)>,
 }
@@ -101,24 +96,9 @@ impl TeamUsage {
 }
 
 impl TeamReport {
-    /// The deleted tables that do not fit into its limits, beside its data and those deleted later.
+    /// The deleted tables that do not fit into its limits beside those that were deleted later.
     fn surplus(&self) -> impl Iterator<Item = DeletionMark> {
-        let TeamReport { usage, drafts, .. } = self;
-        self.surplus_beside(usage.partitions - drafts.partitions, usage.bytes() - drafts.bytes())
-    }
-
-    /// Whether a further deleted table would be purged once its drafts and this much more are its data.
-    fn would_displace(&self, added_bytes: u64) -> bool {
-        let (purged, bytes) = (Vec::from_iter(self.surplus()), self.usage.bytes());
-        self.surplus_beside(self.usage.partitions, bytes + added_bytes)
-            .any(|mark| !purged.contains(&mark))
-    }
-
-    fn surplus_beside(
-        &self,
-        mut partitions: usize,
-        mut bytes: u64,
-    ) -> impl Iterator<Item = DeletionMark> {
+        let (mut partitions, mut bytes) = (0, 0);
         self.deleted.iter().filter_map(move |&(mark, own_partitions, own_bytes)| {
             let fits = self.allows(partitions + own_partitions, bytes, own_bytes);
             if fits {
@@ -150,13 +130,12 @@ impl Router {
             let records = &self.catalog_copy(consistency).await?.records;
             for (name, team) in &records.teams {
                 let quota = records.quotas.get(&QuotaTarget::Team(name.clone()).catalog_name());
-                let (usage, drafts, deleted) = Default::default();
+                let (usage, deleted) = Default::default();
                 let report = TeamReport {
                     name: name.clone(),
                     team: *team,
                     quota_bytes: quota.copied(),
                     usage,
-                    drafts,
                     deleted,
                 };
                 teams.insert(name.clone(), report);
@@ -187,9 +166,6 @@ impl Router {
                 Some(mark) => report.deleted.push((mark, table.all_partitions().count(), bytes)),
                 None => report.usage.add(&table, bytes),
             }
-            if is_draft(&table.name) {
-                report.drafts.add(&table, bytes);
-            }
         }
         let mut known = lock(&self.team_files.last_known);
         let file_error = file_sizes
@@ -197,8 +173,7 @@ impl Router {
             .err();
         for (report, key_bytes) in teams.values_mut().zip(key_sizes) {
             report.usage.key_bytes = key_bytes;
-            (report.usage.file_bytes, report.drafts.file_bytes) =
-                known.get(&report.team.id).copied().unwrap_or_default();
+            report.usage.file_bytes = known.get(&report.team.id).copied().unwrap_or_default();
         }
         Ok(TeamSurvey { teams: teams.into_values().collect(), file_error })
     }
@@ -226,20 +201,16 @@ impl Router {
         }
     }
 
-    /// Fails unless a team can keep its drafts and this many further bytes, and also its deleted tables.
-    pub async fn check_room_to_restore(&self, team: &str, bytes: u64) -> Result<(), TableError> {
-        let bytes = bytes.min(MAX_RESTORED_BYTES);
-        if bytes > 0 {
-            self.check_team_room(team, bytes).await?;
+    /// Fails unless a team's quota has room for this many further bytes.
+    pub(super) async fn check_room_to_restore(
+        &self,
+        team: &str,
+        bytes: u64,
+    ) -> Result<(), TableError> {
+        if bytes == 0 {
+            return Ok(());
         }
-        let survey = self.survey_teams(Consistency::Linearizable).await?;
-        if survey.teams.iter().any(|report| report.name == team && report.would_displace(bytes)) {
-            return Err(TableError::QuotaExceeded(format!(
-                "the restored data would displace a deleted table or topic of team {team}: purge those \
-                 that nobody needs, or raise the limits with `synod teams alter`"
-            )));
-        }
-        Ok(())
+        self.check_team_room(team, bytes.min(MAX_RESTORED_BYTES)).await
     }
 
     /// Purges the deleted tables that exceed their team's limits.
@@ -248,13 +219,13 @@ impl Router {
         for (name, _) in self.purge_named(&marks).await? {
             let name = original_name(&name);
             tracing::warn!(
-                "purged the deleted table {name} early, because its team needs the room"
+                "purged the deleted table {name} early, because its team has deleted too much"
             );
         }
         Ok(())
     }
 
-    async fn file_sizes(&self, teams: Vec<String>) -> Result<Vec<(u64, u64)>, String> {
+    async fn file_sizes(&self, teams: Vec<String>) -> Result<Vec<u64>, String> {
         let source = self.team_files.source.get().and_then(Weak::upgrade);
         let Some(source) = source.filter(|_| !teams.is_empty()) else { return Ok(Vec::new()) };
         let sizes = timeout(MAX_AGE, source.of_teams(teams)).await;
@@ -281,44 +252,26 @@ mod tests {
     use crate::team::TeamState;
 
     #[test]
-    fn deleted_tables_are_kept_newest_first_as_far_as_they_fit_beside_the_data() {
+    fn deleted_tables_are_kept_newest_first_within_the_limits_whatever_else_the_team_stores() {
         let mark = |number| DeletionMark { number, is_deleted: true };
-        let surplus = |max_partitions, quota_bytes| {
-            let report = TeamReport {
-                name: "shop".into(),
-                team: Team { id: 1, max_partitions, state: TeamState::Active },
-                quota_bytes,
-                usage: TeamUsage { partitions: 2, file_bytes: 100, ..TeamUsage::default() },
-                drafts: TeamUsage::default(),
-                deleted: vec![(mark(3), 1, 50), (mark(2), 4, 10), (mark(1), 1, 10)],
+        for usage in
+            [TeamUsage::default(), TeamUsage { partitions: 6, key_bytes: 70, ..Default::default() }]
+        {
+            let surplus = |max_partitions, quota_bytes| {
+                let report = TeamReport {
+                    name: "shop".into(),
+                    team: Team { id: 1, max_partitions, state: TeamState::Active },
+                    quota_bytes,
+                    usage,
+                    deleted: vec![(mark(3), 1, 50), (mark(2), 4, 10), (mark(1), 1, 10)],
+                };
+                Vec::from_iter(report.surplus().map(|mark| mark.number))
             };
-            Vec::from_iter(report.surplus().map(|mark| mark.number))
-        };
-        assert_eq!(surplus(8, Some(170)), [0; 0]);
-        assert_eq!(surplus(7, None), [1]);
-        assert_eq!(surplus(6, None), [2]);
-        assert_eq!(surplus(8, Some(149)), [3]);
-        assert_eq!(surplus(8, Some(99)), [3, 2, 1]);
-    }
-
-    #[test]
-    fn a_draft_purges_nothing_and_cannot_be_published_at_the_cost_of_a_deleted_table() {
-        let with_draft = |partitions, topic_bytes| {
-            let drafts = TeamUsage { partitions, topic_bytes, ..TeamUsage::default() };
-            TeamReport {
-                name: "shop".into(),
-                team: Team { id: 1, max_partitions: 4, state: TeamState::Active },
-                quota_bytes: Some(100),
-                usage: TeamUsage { partitions: 1 + partitions, table_bytes: 50, ..drafts },
-                drafts,
-                deleted: vec![(DeletionMark { number: 1, is_deleted: true }, 1, 30)],
-            }
-        };
-        for report in [with_draft(1, 21), with_draft(3, 0)] {
-            assert_eq!(report.surplus().count(), 0);
-            assert!(report.would_displace(0));
+            assert_eq!(surplus(6, Some(70)), [0; 0]);
+            assert_eq!(surplus(5, None), [1]);
+            assert_eq!(surplus(4, None), [2]);
+            assert_eq!(surplus(6, Some(49)), [3]);
+            assert_eq!(surplus(6, Some(9)), [3, 2, 1]);
         }
-        assert!(!with_draft(2, 20).would_displace(0));
-        assert!(with_draft(2, 20).would_displace(1));
     }
 }

@@ -32,7 +32,7 @@ impl<K: Kv> Queue<K> {
             let mut task = Box::new(to_queued(task));
             task.features.is_scheduled = true;
             let item = Item::Task { task, is_dead: false };
-            partitions.write(0, Command::Import { item, now_ms: 0 }).await?;
+            partitions.write(0, Command::Import { item, replace: false, now_ms: 0 }).await?;
         } else {
             change = change.put(keys.waiting(&task, self.now()), &task);
         }

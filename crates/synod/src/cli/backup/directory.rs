@@ -213,7 +213,11 @@ async fn prepare_buckets(
             let is_wanted = match current {
                 // Its owner may have removed the property on purpose.
                 Some(_) => false,
-                None if has_old_name => !is_ignored(key, &bucket.properties),
+                None if source == target => !is_ignored(key, &bucket.properties),
+                // The files have other paths, so a policy, an ACL or an expiry rule could cover other files.
+                None if has_old_name => {
+                    matches!(key.as_str(), CORS | TAGS | OWNERSHIP | PUBLIC_ACCESS_BLOCK)
+                }
                 None => is_whole && suits_a_copy(key, &bucket.properties),
             };
             if is_wanted {
@@ -221,7 +225,10 @@ async fn prepare_buckets(
             } else if current.as_ref().and_then(|current| current.get(key)) != Some(value) {
                 let known = SETTINGS.iter().find(|(known, _)| known == key);
                 let what = known.map_or(key.as_str(), |(_, what)| what);
-                eprintln!("synod: warning: bucket {name} does not get the {what} from the backup");
+                eprintln!(
+                    "synod: warning: bucket {name} does not get the {what} that {} has in the backup",
+                    bucket.name
+                );
             }
         }
         let restored = Bucket { name: name.into(), properties, ..bucket };

@@ -11,7 +11,6 @@ use synod::tables::{Ask, Reply, TableError, Tables};
 use synod_base::{FormatVersion, LeaseId, lock};
 use synod_tables::{DraftCall, draft_name};
 
-use super::room::check_room;
 use crate::cli::Outcome;
 use crate::cli::deleted::Kind;
 use crate::cli::failure::Failure;
@@ -136,7 +135,6 @@ impl Draft<'_> {
         let Reply::Table(draft) = with_retries(|| ask(DraftCall::Describe)).await? else {
             return Err(Failure::Failed("the node did not describe the restored copy".into()));
         };
-        check_room(&self.remote, &draft.name, 0).await?;
         let unknown = Mutex::new(None);
         let published = with_retries(|| async {
             let result = ask(DraftCall::Publish { id: draft.id(), replace: names.replace }).await;

@@ -85,7 +85,7 @@ fn write_queue(
         let remote = copy.cluster.connect()?;
         let restore =
             QueueRestore::begin(Queue::new(&remote, names.target)?, names.replace).await?;
-        // A replaced task counts too: it is canceled first, and a full quota would refuse its successor.
+        // A task that replaces another counts too, because the cluster needs room for all of it.
         let is_skipped = |item: &QueueItem| restore.skips(item);
         let written = match check_queue_room(&remote, names.target, &mut items, is_skipped, 0).await
         {

@@ -1,4 +1,4 @@
-//! Refuses a restore that a team's limits have no room for, before it fills them or purges deleted tables.
+//! Refuses a restore that a team's quota has no room for, before the restore fills it.
 
 use synod::client::Remote;
 use synod::tables::{Ask, Tables};
@@ -9,7 +9,7 @@ use crate::cli::Outcome;
 use crate::cli::failure::Failure;
 use crate::cli::table::with_retries;
 
-/// `table` is the target's name in the catalog. `bytes` leaves out what is already in a draft.
+/// `table` is the target's name in the catalog.
 pub async fn check_room(remote: &Remote, table: &str, bytes: u64) -> Outcome {
     // Teams came with the same format as drafts.
     if owner_of_table(table).is_none() || !has_drafts(remote).await? {

@@ -76,11 +76,13 @@ fn one_quota_covers_every_kind_of_data_and_its_usage_is_shown() {
         teams.assert_refused("shop", line, "root role");
     }
 
-    // A deletion frees the room at once, and the deleted table is purged when that is used again.
+    // A deletion frees the room at once, and the deleted table is kept until it alone exceeds the quota.
     teams.run("shop", "tables delete shop--t").unwrap();
     for one in [WRITES[5], WRITES[3]] {
         wait_for("room", TIMEOUT, || write(&teams, one, 99).then_some(()));
     }
+    assert!(teams.run("shop", "tables list --deleted").unwrap().contains("shop--t"));
+    teams.run("root", "teams alter shop --quota 1000").unwrap();
     wait_for("the purge", TIMEOUT, || {
         (!teams.run("shop", "tables list --deleted").unwrap().contains("shop--t")).then_some(())
     });
@@ -169,7 +171,6 @@ fn replaced_tables_count_until_they_are_purged() {
     for line in ["create shop--b", "delete shop--b", "create shop--b"] {
         run(line);
     }
-    // The background purge may come first.
     teams.run("shop", "tables undelete shop--b --replace").unwrap_err();
     assert_eq!(usage(&teams)["partitions"], json!(3));
 }

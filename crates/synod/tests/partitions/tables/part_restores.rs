@@ -9,7 +9,7 @@ use serde_json::Value;
 use synod::client::Kv;
 use synod::tables::{Ask, Settings, TableError, Tables, Transaction, TxnRecord};
 use synod_base::LeaseId;
-use synod_files::objects::property::{OWNERSHIP, PUBLIC_ACCESS_BLOCK, TAGS};
+use synod_files::objects::property::{ACL, OWNERSHIP, PUBLIC_ACCESS_BLOCK, TAGS};
 use synod_files::objects::{Draft, Publication};
 use synod_files::{FileError, Files};
 use synod_kafka_wire::Record;
@@ -191,6 +191,26 @@ fn only_a_lost_bucket_gets_its_settings_back_even_with_a_part_or_none_of_its_fil
         assert_eq!(properties(name), original);
     }
     op.insist("backups restore saved --directory empty/a").is_refusal(1, "has no directory");
+}
+
+#[test]
+fn a_lost_bucket_does_not_publish_files_that_are_restored_to_other_paths() {
+    let (op, runtime) = (Operator::with(1, &["--jobs=false"]), runtime());
+    let _entered = runtime.enter();
+    let objects = Files::new(remote(&op.cluster.clients())).objects();
+    runtime.block_on(objects.create_bucket("archive")).unwrap();
+    for (key, value) in [(ACL, "public-read"), (TAGS, "a=b")] {
+        runtime.block_on(objects.set_bucket_property("archive", key, Some(value.into()))).unwrap();
+    }
+    assert_eq!(op.feed("files put - payroll/2026", "12345").code, 0);
+    op.run("backups create saved");
+    runtime.block_on(objects.delete_bucket("archive")).unwrap();
+
+    let end = op.insist("backups restore saved --directory / --as archive");
+    assert_eq!(end.code, 0, "{end:?}");
+    has(&end.err, "bucket archive does not get the ACL");
+    let properties = runtime.block_on(objects.bucket("archive")).unwrap().properties;
+    assert_eq!(Vec::from_iter(properties.into_keys()), [TAGS]);
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! A restore stays within its team's quota, and costs the team neither deleted tables nor tasks.
 
+use std::time::Duration;
+
 use synod::client::{Access, Credentials, Remote, RemoteOptions};
 use synod_tasks::{NewTask, Queue, QueueItem, QueueRestore, TaskStatus};
 use synod_testkit::load::runtime;
@@ -54,6 +56,7 @@ fn a_restore_neither_passes_the_quota_nor_displaces_a_deleted_table() {
     op.run(&format!("topics produce shop--events {}", data()));
     op.run(&format!("tasks submit shop--mails {}", data()));
     op.feed("files put - shop--docs/a", &data());
+    op.run(&format!("put shop--a/1 {}", data()));
     op.run("backups create saved");
     op.run("tables delete shop--invoices");
     let restore = |part: &str| op.restore(&format!("{part} --as shop--copy"));
@@ -64,19 +67,19 @@ fn a_restore_neither_passes_the_quota_nor_displaces_a_deleted_table() {
         "--directory shop--docs",
     ];
 
-    // The team has 400 kB, so a copy of 100 kB fits only in place of the deleted table of 200 kB.
-    op.run("teams alter shop --quota 640000");
-    for part in parts {
-        wait_for("the removal of the last draft", TIMEOUT, || {
-            (op.used_bytes() < 450_000).then_some(())
-        });
-        restore(part).is_refusal(1, "would displace a deleted table");
+    // The team has 500 kB. Two copies of 100 kB take the room that the deleted table of 200 kB had.
+    op.run("teams alter shop --quota 750000");
+    for flags in ["--etcd --prefix shop--a/ --as shop--b/", "--table shop--users --as shop--old"] {
+        has(&op.restore(flags).out, "restored 1");
     }
-    op.run("tables undelete shop--invoices");
+    wait_for("the usage", TIMEOUT, || (op.used_bytes() >= 700_000).then_some(()));
+    // The leader looks for tables to purge every two seconds.
+    std::thread::sleep(Duration::from_secs(5));
     for part in &parts[..2] {
         restore(part).is_refusal(1, "nothing was restored: team shop would exceed its quota");
     }
     op.run("teams alter shop --quota 2MiB");
+    op.run("tables undelete shop--invoices");
     for part in parts {
         has(&restore(part).out, "restored 1");
     }
@@ -99,8 +102,14 @@ fn a_full_quota_refuses_restored_tasks_but_loses_none_and_lets_a_schedules_task_
     let record = serde_json::to_string(&task).unwrap();
     op.feed("put synod/tasks/shop--mails/fired/nightly@1 -", &record);
     let restore = runtime.block_on(QueueRestore::begin(queue.clone(), false)).unwrap();
+    let replacing = runtime.block_on(QueueRestore::begin(queue.clone(), true)).unwrap();
     op.run("teams alter shop --quota 1000");
 
+    let mut first = Box::new(task.clone());
+    (first.id, first.is_named) = ("first".into(), true);
+    let refused =
+        runtime.block_on(replacing.write(QueueItem::Task { task: first, is_dead: false }));
+    has(&refused.unwrap_err().to_string(), "quota");
     task.id = "second".into();
     let item = QueueItem::Task { task: Box::new(task), is_dead: false };
     has(&runtime.block_on(restore.write(item)).unwrap_err().to_string(), "quota");

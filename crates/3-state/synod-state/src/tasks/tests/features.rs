@@ -218,6 +218,22 @@ fn the_worker_of_a_task_that_a_transaction_cancels_can_learn_it() {
 }
 
 #[test]
+fn an_import_replaces_only_a_task_that_is_there_and_not_running() {
+    let mut queue = Replicas::new();
+    queue.add(named("running", 1, &[]), 1);
+    assert_eq!(names(&queue.claim_all(1)), "running1");
+    queue.add(named("later", 100, &[]), 1);
+    for (id, answer) in
+        [("running", Answer::Nothing), ("missing", Answer::Nothing), ("later", Answer::Done)]
+    {
+        let item = Item::Task { task: Box::new(named(id, 1, &[])), is_dead: false };
+        assert_eq!(queue.run(&Command::Import { item, replace: true, now_ms: 2 }), answer, "{id}");
+    }
+    assert_eq!(names(&queue.claim_all(2)), "later1");
+    assert!(queue.claim_all(100).is_empty());
+}
+
+#[test]
 fn exported_items_can_be_imported_in_any_order_and_only_once() {
     let mut source = Replicas::new();
     ["done", "dead", "running"].into_iter().for_each(|id| drop(source.add(named(id, 1, &[]), 1)));
@@ -231,7 +247,7 @@ fn exported_items_can_be_imported_in_any_order_and_only_once() {
     };
     let mut copy = Replicas::new();
     for item in items.into_iter().rev().filter_map(|(_, item)| item) {
-        let import = Command::Import { item, now_ms: 2 };
+        let import = Command::Import { item, replace: false, now_ms: 2 };
         assert_eq!([copy.run(&import), copy.run(&import)], [Answer::Done, Answer::Nothing]);
     }
     assert_eq!(copy.result("done", 2).as_deref(), Some("r"));

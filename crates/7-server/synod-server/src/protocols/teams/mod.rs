@@ -49,7 +49,7 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
 }
 
 impl FileSizes for Teams {
-    fn of_teams(&self, teams: Vec<String>) -> BoxFuture<'_, Result<Vec<(u64, u64)>, String>> {
+    fn of_teams(&self, teams: Vec<String>) -> BoxFuture<'_, Result<Vec<u64>, String>> {
         Box::pin(async move {
             let sizes = self.file_service.team_sizes(teams).await;
             sizes.map_err(|error| format!("cannot read the sizes of files: {error}"))
