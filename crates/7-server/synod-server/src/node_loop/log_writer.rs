@@ -154,7 +154,12 @@ impl LogWriter {
     }
 
     /// Starts a job. A short one has finished when this returns.
-    pub(super) async fn start(&mut self, extras: Extras, takeover: &Takeover) -> io::Result<()> {
+    pub(super) async fn start(
+        &mut self,
+        now: Instant,
+        extras: Extras,
+        takeover: &Takeover,
+    ) -> io::Result<()> {
         let wal = self.wal.take().expect("one job runs at a time");
         // Commit records may refer to the entries of any batch.
         let count =
@@ -164,10 +169,10 @@ impl LogWriter {
             false => VecDeque::from_iter(self.queue.drain(..count)),
         };
         let job_bytes: usize = batches.iter().map(bytes_of).sum();
-        let is_in_burst = self.bulk_at.is_some_and(|at| at.elapsed() < BURST_GAP);
+        let is_in_burst = self.bulk_at.is_some_and(|at| now - at < BURST_GAP);
         self.burst_bytes = if is_in_burst { self.burst_bytes.saturating_add(job_bytes) } else { 0 };
         let may_bypass = self.shares_disk && self.burst_bytes > BYPASS_AFTER_BYTES;
-        self.bulk_at = (job_bytes >= BULK_BYTES).then(Instant::now).or(self.bulk_at);
+        self.bulk_at = (job_bytes >= BULK_BYTES).then_some(now).or(self.bulk_at);
         let is_small = job_bytes <= MAX_INLINE_BYTES;
         let (writes, bytes) = self.since_prepare;
         let is_due = writes >= PREPARE_EVERY_WRITES && bytes >= PREPARE_EVERY_BYTES;
@@ -183,7 +188,7 @@ impl LogWriter {
             is_prepared: false,
             written,
         });
-        (self.started_at, self.is_retry_due) = (Instant::now(), false);
+        (self.started_at, self.is_retry_due) = (now, false);
         // Sending fails only after the loop has ended.
         let run = move || drop(sender.try_send(catch_unwind(AssertUnwindSafe(|| job.run()))));
         if is_small && self.job_time <= self.max_inline_time && takeover.is_available() {

@@ -235,10 +235,12 @@ impl NodeLoop {
         let mut stop = pin!(poll_when_woken(async { drop(stop.wait_for(|stop| *stop).await) }));
         let mut timer = pin!(tokio::time::sleep(Duration::ZERO));
         let (mut was_busy, mut idle_at, mut idle_delay) = (true, None, IdleDelay::default());
+        self.run_periodic_checks(self.clock.now());
         loop {
-            self.run_periodic_checks();
             let deadline = self.run_turns().await?.min(self.disk.next_check());
             let now = self.clock.now();
+            // A check that was due has made the deadline due too, so the next turn sees its results at once.
+            self.run_periodic_checks(now);
             let must_prepare = !self.log.is_prepared() && !self.disk.is_full();
             if was_busy || (idle_at.is_none() && must_prepare) {
                 let has_idle_work = must_prepare || self.node.may_have_commit_records();
@@ -556,8 +558,7 @@ impl NodeLoop {
     }
 
     /// Once a second, more often while the log waits for room.
-    fn run_periodic_checks(&mut self) {
-        let now = self.clock.now();
+    fn run_periodic_checks(&mut self, now: Instant) {
         if !self.disk.is_due(now) {
             return;
         }

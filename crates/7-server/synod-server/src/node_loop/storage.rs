@@ -1,7 +1,7 @@
 //! The loop's side of the disk: it starts writes of the log, passes their results to the node, and notices
 //! when the disk hangs.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use synod_base::MemoryUse;
 
@@ -14,9 +14,14 @@ impl NodeLoop {
     pub(super) async fn write_log(&mut self) -> Result<bool, ServerError> {
         let has_ended = self.collect_log()?;
         if self.log.has_work() {
-            let is_due = self.clock.now() >= self.commits_due && !self.log.has_urgent_batches();
+            let now = Instant::now();
+            let is_due =
+                self.clock.node_time(now) >= self.commits_due && !self.log.has_urgent_batches();
             let commits = if is_due { self.take_commits() } else { Extras::default() };
-            self.log.start(commits, &self.tasks.takeover).await.map_err(ServerError::Runtime)?;
+            self.log
+                .start(now, commits, &self.tasks.takeover)
+                .await
+                .map_err(ServerError::Runtime)?;
         }
         Ok(self.collect_log()? || has_ended)
     }
@@ -26,7 +31,10 @@ impl NodeLoop {
         let is_idle = !self.log.is_prepared() && !self.disk.is_full();
         let extras = Extras { is_idle, ..self.take_commits() };
         if is_idle || !extras.commits.is_empty() {
-            self.log.start(extras, &self.tasks.takeover).await.map_err(ServerError::Runtime)?;
+            self.log
+                .start(Instant::now(), extras, &self.tasks.takeover)
+                .await
+                .map_err(ServerError::Runtime)?;
         }
         Ok(())
     }
