@@ -54,18 +54,31 @@ pub fn fit_to_node_budget(budget_bytes: u64) {
 /// Starts a thread that returns all free memory to the system while the process is idle. By itself, mimalloc
 /// returns only whole huge pages, and only while more memory is being freed.
 pub fn give_back_when_idle() -> std::io::Result<()> {
-    #[cfg(feature = "mimalloc")]
+    #[cfg(all(feature = "mimalloc", target_os = "linux"))]
     std::thread::Builder::new().name("synod-memory".into()).spawn(|| {
         const INTERVAL: std::time::Duration = std::time::Duration::from_secs(5);
+        let mut has_paused_huge_pages = false;
         loop {
             let before = mimalloc_option::cpu_time();
             std::thread::sleep(INTERVAL);
             if mimalloc_option::cpu_time().saturating_sub(before) < INTERVAL / 10 {
+                // Otherwise the kernel would soon fill the gaps again, to make huge pages.
+                has_paused_huge_pages |= allow_huge_pages(false);
                 mimalloc_option::purge_all();
+            } else if std::mem::take(&mut has_paused_huge_pages) {
+                allow_huge_pages(true);
             }
         }
     })?;
     Ok(())
+}
+
+/// Returns whether they were allowed before. Where the kernel refuses, the process runs all the same.
+#[cfg(all(feature = "mimalloc", target_os = "linux"))]
+fn allow_huge_pages(allows: bool) -> bool {
+    use rustix::thread::{disable_transparent_huge_pages, transparent_huge_pages_are_disabled};
+    let were_allowed = transparent_huge_pages_are_disabled() == Ok(false);
+    disable_transparent_huge_pages(!allows).is_ok() && were_allowed
 }
 
 const SMALL_NODE_BYTES: u64 = 1 << 30;
