@@ -1,7 +1,7 @@
 //! [`PageRuntime`]: the runtime of all pages.
 //!
-//! Each page runs on its own thread, and ends when its browser leaves. The tasks that it has spawned must go on,
-//! because the router's tasks also send the writes of other clients.
+//! Each page runs on its own thread, and ends when its browser leaves. The tasks that it has spawned must
+//! go on, because the router's tasks also send the writes of other clients.
 
 use std::io;
 use std::sync::Mutex;

@@ -193,9 +193,11 @@ impl Console {
             let Ok(runtime) = self.runtime.handle() else {
                 return drop(answer.send(Err(RequestError::Overloaded.into())));
             };
+            // The console owns the runtime, and so must outlive the page.
+            let page = self.clone().handle(&endpoint, who, query, form);
             runtime.block_on(async {
                 tokio::select! {
-                    made = self.clone().handle(&endpoint, who, query, form) => drop(answer.send(made)),
+                    made = page => drop(answer.send(made)),
                     () = answer.closed() => {}
                 }
             });

@@ -256,6 +256,7 @@ const ALLOWLIST: &[(&str, &[&str], &str)] = &[
     ("synod-file-service/src/uptime.rs", &["clock"], "the monotonic time by which files age"),
     ("synod-topics/src/", &["clock"], "deadlines, and pauses between retries"),
     ("synod-tasks/src/", &["clock"], "when tasks are due, and when to look again"),
+    ("src/allocator.rs", &["thread::sleep"], "no event marks that the process is idle"),
     ("src/cli/child.rs", &["thread::sleep"], "no event marks the end of a process group"),
     ("src/cli/command_guard.rs", &["thread::sleep"], "no event marks the end of a process group"),
     ("src/cli/backup/standby.rs", &["thread::sleep"], "polls the backup location"),
