@@ -328,7 +328,7 @@ fn a_teams_jobs_write_to_its_topics_and_directories() {
 
 #[test]
 fn no_job_on_a_teams_objects_outlasts_the_team() {
-    let teams = Teams::start(&[]);
+    let teams = Teams::start(&["--job-slots=4"]);
     ["shop", "blog"].into_iter().for_each(|name| teams.create(name));
     for name in ["shop", "news"] {
         teams.web("root").send("PUT", &format!("/synod/v1/files/{name}--in/a"), "a\n");
@@ -347,7 +347,7 @@ fn no_job_on_a_teams_objects_outlasts_the_team() {
         assert!(output.status.success(), "{output:?}");
         let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         let id = printed.split_whitespace().find(|word| word.starts_with(&format!("{team}--")));
-        let id = id.unwrap().to_owned();
+        let id = id.unwrap().trim_end_matches(':').to_owned();
         wait_for("the job to run", TIMEOUT, || has_state(&id, "running"));
         id
     };
