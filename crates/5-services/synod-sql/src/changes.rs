@@ -87,7 +87,7 @@ impl Statement {
         catalog.bits_with_cascades(self.tables(catalog))
     }
 
-    /// The same for its copied tables.
+    /// A bit for each copied table that the statement names.
     pub fn copied_bits(&self, catalog: &Catalog) -> u64 {
         let mut names = self.tables(catalog);
         names.retain(|name| matches!(catalog.distribution(name), Distribution::Copied(_)));

@@ -47,7 +47,7 @@ struct State {
 
 #[doc(hidden)]
 impl Router {
-    /// The same router, for the small writes that end or delete something. A full quota must not refuse them.
+    /// Returns a router that checks no quotas, for the small writes that end or delete something.
     #[must_use]
     pub fn ignoring_quotas(self) -> Self {
         Router { ignores_quotas: true, ..self }

@@ -304,7 +304,7 @@ impl Router {
         self.call_partition_with(table, group, call, false).await
     }
 
-    /// The same, for a write that may share its call with others because its result is small.
+    /// Like `call_partition`. With `may_combine`, a write with a small result may share its call.
     pub(super) async fn call_partition_with(
         &self,
         table: &str,

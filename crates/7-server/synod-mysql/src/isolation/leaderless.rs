@@ -98,7 +98,7 @@ impl Router {
         Ok(if deadline > now { self.ask_store(mark, deadline).await } else { None })
     }
 
-    /// The same for a mark of any age. Everything may have changed if the store cannot tell.
+    /// Returns the changes since a mark of any age. Everything may have changed if the store cannot tell.
     pub(super) async fn changes_after(&self, mark: &Mark) -> Result<Changes, SqlError> {
         let baseline = Baseline { mark: mark.clone(), shards: None, is_final: true };
         Ok(self.changes_since(&baseline).await?.unwrap_or(Changes::ALL))
