@@ -172,6 +172,12 @@ func (r *Run) Join(child Child, into any) error {
 	return r.once("wait", child.name+":result", fields{"child": child.ID}).decode("run "+child.ID, into)
 }
 
+// BeginCompensation stores the cause as a failed step, so that changed code cannot go forward from undone
+// steps. Call it before you compensate for an error that no step or wait has returned.
+func (r *Run) BeginCompensation(name string, cause error) {
+	r.once("step", name, fields{"error": fmt.Sprintf("%.*v", maxErrorRunes, cause), "attempts": 1})
+}
+
 func (r *Run) attempt(function func(*Scope) (any, error), scope *Scope) (result any, failure error) {
 	defer func() {
 		if value := recover(); r.stopped != nil {

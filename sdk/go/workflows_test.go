@@ -149,6 +149,30 @@ func TestARetryGoesPastACompensationOnlyByForce(t *testing.T) {
 	equal(t, isIssued.Load(), true)
 }
 
+func TestAFixTakesACompensatingRunForwardOnlyByForce(t *testing.T) {
+	t.Parallel()
+	client, _ := withTable(t)
+	runs := client.Workflows("fixes")
+	var isFixed, isIssued atomic.Bool
+	ctx := working(t, runs, map[string]synod.Workflow{"book": func(_ context.Context, run *synod.Run) (any, error) {
+		if !isFixed.Load() {
+			err := errors.New("typo")
+			run.BeginCompensation("undo", err)
+			return nil, errors.Join(err, run.Receive("refund", "refunded", 0, nil))
+		}
+		return nil, run.Step("issue", nil, func(*synod.Scope) (any, error) { return isIssued.Swap(true), nil })
+	}})
+	must(runs.Start(ctx, "book", "r", nil))
+	eventually(t, func() bool { return must(runs.Get(ctx, "r")).Step == "refund" })
+	equal(t, must(runs.Get(ctx, "r")).Steps[0].Error, "typo")
+	isFixed.Store(true)
+	is(t, runs.Signal(ctx, "r", "refunded", nil), nil)
+	equal(t, strings.Contains(fmt.Sprint(runs.Result(ctx, "r", nil)), `step "undo"`), true)
+	equal(t, isIssued.Load(), false)
+	is(t, errors.Join(runs.ForceRetry(ctx, "r"), runs.Result(ctx, "r", nil)), nil)
+	equal(t, isIssued.Load(), true)
+}
+
 func TestAPanicIsAnAttemptOfAStepAndAnOutageIsNot(t *testing.T) {
 	t.Parallel()
 	client, _ := withTable(t)

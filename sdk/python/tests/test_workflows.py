@@ -180,6 +180,73 @@ def test_a_retry_goes_past_a_compensation_only_by_force(client: Client) -> None:
     assert issued == ["a"]
 
 
+@pytest.mark.parametrize("way", ["step", "wait", "long", "explicit"])
+def test_a_fix_takes_a_compensating_run_forward_only_by_force(client: Client, way: str) -> None:
+    issued, prices = [], dict[str, int]()
+
+    def book(run: Run, _: None) -> None:
+        if way == "explicit" and not prices:
+            run.begin_compensation("cause of refund", KeyError("opera"))
+            run.receive("refunded")
+            raise KeyError("opera")
+        try:
+            price = prices["opera"]
+        except KeyError:
+            if way != "wait":
+                run.step("é" * 50 if way == "long" else "release", lambda _: None)
+            run.receive("refunded")
+            raise
+        run.step("issue", lambda _: issued.append(price))
+
+    runs = client.workflows(f"fixes-{way}")
+    with working(runs, book=book):
+        for id in "old", "fixed":
+            runs.start("book", id)
+        eventually(lambda: len(runs.runs("waiting")) == 2)
+        runs.signal("old", "refunded")
+        with pytest.raises(synod.RunFailed, match="KeyError"):
+            runs.result("old", timeout=PATIENCE)
+        failed = [step.error for step in runs.get("old").steps if step.state == "failed"]
+        assert failed == ["KeyError: 'opera'"]
+        prices["opera"] = 42
+        runs.signal("fixed", "refunded")
+        with pytest.raises(synod.RunFailed, match='skipped the finished step "cause of '):
+            runs.result("fixed", timeout=PATIENCE)
+        assert not issued
+        runs.retry("fixed", force=True)
+        runs.result("fixed", timeout=PATIENCE)
+    assert issued == [42]
+
+
+def test_asyncio_stores_only_the_exceptions_of_the_function_itself(endpoints: list[str]) -> None:
+    async def book(run: synod.aio.Run, _: None) -> None:
+        await run.sleep("first", 0)
+        try:
+            await run.receive("paid", timeout=0)
+        except TimeoutError:
+            await run.sleep("remind", 0)
+        try:
+            int("opera")
+        except ValueError:
+            await run.step("release", lambda _: asyncio.sleep(0))
+            await run.sleep("pause", 0.05)
+
+    async def main() -> list[str]:
+        async with synod.aio.Client(endpoints) as client, asyncio.timeout(PATIENCE):
+            runs, stop = client.workflows("causes"), asyncio.Event()
+            worker = asyncio.create_task(runs.work({"book": book}, stop=stop))
+            await runs.start("book", "r")
+            await runs.result("r")
+            stop.set()
+            await worker
+            return [step.name for step in (await runs.get("r")).steps]
+
+    try:
+        raise LookupError("the worker runs while this is handled")
+    except LookupError:
+        assert asyncio.run(main()) == ["first", "paid", "remind", "cause of release", "release", "pause"]
+
+
 def test_an_invalid_start_is_refused_before_anything_changes(client: Client) -> None:
     table, runs = client.table("starts"), client.workflows("starts")
     table.create()

@@ -295,6 +295,30 @@ async fn a_retry_goes_past_a_compensation_only_by_force() {
 }
 
 #[tokio::test]
+async fn a_fix_takes_a_compensating_run_forward_only_by_force() {
+    static IS_FIXED: AtomicBool = AtomicBool::new(false);
+    async fn book(mut run: Run, (): ()) -> Result<(), RunError> {
+        if !IS_FIXED.load(Ordering::SeqCst) {
+            run.begin_compensation("undo", "typo").await;
+            add(&mut run, "release").await?;
+            run.receive::<u32>("refund", "refunded", None).await?;
+            return Err(RunError::Failed("typo".into()));
+        }
+        add(&mut run, "issue").await
+    }
+    let node = Node::start().await;
+    let _worker = node.work(Definitions::default().with("book", book));
+    node.runs.start("book", "r", &()).await.unwrap();
+    node.wait_until("r", RunState::Waiting).await;
+    IS_FIXED.store(true, Ordering::SeqCst);
+    node.runs.signal("r", "refunded", &1).await.unwrap();
+    assert!(node.refuse("workflows wait q r").contains("step \"undo\""));
+    assert_eq!([node.count("release").await, node.count("issue").await], [1, 0]);
+    node.run("workflows retry q r --force");
+    assert_eq!((node.result("r").await, node.count("issue").await), (Ok(Value::Null), 1));
+}
+
+#[tokio::test]
 async fn an_outage_is_no_attempt_of_a_step() {
     static CALLS: AtomicU32 = AtomicU32::new(0);
     async fn read(mut run: Run, (): ()) -> Result<(), RunError> {

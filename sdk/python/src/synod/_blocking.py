@@ -18,7 +18,7 @@ from ._threads import HandlerThreads
 from ._transaction import TaskOptions, _Effects
 from .aio._indexes import IndexScan, IndexScanOptions, IndexValue
 from .aio._inline import run_inline
-from .aio._run import Raised, StepOptions, is_interruption, value_of
+from .aio._run import Raised, StepOptions, is_interruption
 from .aio._scan import Scan, ScanOptions
 from .aio._scope import Runs
 from .aio._services import Instance, Registration
@@ -186,6 +186,7 @@ class Run:
     receive = blocking(aio.Run.receive, inline=True)
     child = blocking(aio.Run.child, inline=True)
     join = blocking(aio.Run.join, inline=True)
+    begin_compensation = blocking(aio.Run.begin_compensation, inline=True)
 
     def step(self, name: str, function: Callable[[Scope], object], **options: Unpack[StepOptions]) -> Any:
         """Runs a function until it succeeds, and returns its result as it is stored in JSON.
@@ -193,13 +194,14 @@ class Run:
         What it does with its scope commits with that result, exactly once. Any other effect happens at
         least once. After the last attempt, or after a `PermanentFailure`, this raises `StepFailed`.
         """
+        run_inline(self._aio._store_cause(name))
         outcome, conflicts = self._aio._begin(name), 0
         while outcome is None:
             scope = aio.Scope(self._aio._transport)
             result = _result_of(function, Scope(scope))
             outcome = run_inline(self._aio._report(name, scope, result, options, conflicts))
             conflicts += 1
-        return value_of(name, outcome)
+        return self._aio._value_of(name, outcome)
 
 
 class Workflows:

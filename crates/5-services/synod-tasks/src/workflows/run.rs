@@ -161,6 +161,14 @@ impl Run {
         self.value(outcome).await
     }
 
+    /// Stores the cause as a failed step, so that changed code cannot go forward from undone steps. Call it
+    /// before you compensate for an error that no step or wait has returned.
+    pub async fn begin_compensation(&mut self, name: &str, cause: &str) {
+        let retries = Retries::new(1, Duration::ZERO);
+        let action = Action::Step { name: name.into(), result: Err(cause.into()), retries };
+        self.once(name, action).await;
+    }
+
     async fn wait(
         &mut self,
         name: &str,

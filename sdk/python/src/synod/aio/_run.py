@@ -1,14 +1,16 @@
 """What the function of a workflow calls. It returns stored outcomes, and reports new ones to the node."""
 
 import asyncio
+import hashlib
 import json
 import random
+import sys
 import traceback
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from typing import Any, NoReturn, Self, TypedDict, Unpack
 
-from .._encoding import Fields, given, path, to_json
+from .._encoding import Fields, given, path, plain, to_json
 from .._errors import (
     Error,
     Invalid,
@@ -28,6 +30,7 @@ from ._worker import MAX_ERROR_CHARACTERS, Task
 
 # Then the attempt fails, and the step's pause applies.
 MAX_CONFLICTS = 100
+MAX_NAME_BYTES = 100
 
 
 class StepOptions(TypedDict, total=False):
@@ -56,6 +59,9 @@ class Run:
         self._is_busy = self._is_interrupted = False
         self._error: Error | None = None
         self._skipped: str | None = None
+        # These exceptions need no entry in the history. Holding them keeps their IDs from being reused.
+        self._explained: dict[int, BaseException | None] = {}
+        self._explain(sys.exception())  # The worker itself may run in an `except` block.
 
     async def step(
         self, name: str, function: Callable[[Scope], Awaitable[object]], **options: Unpack[StepOptions]
@@ -65,6 +71,7 @@ class Run:
         What it does with its scope commits with that result, exactly once. Any other effect happens at
         least once. After the last attempt, or after a `PermanentFailure`, this raises `StepFailed`.
         """
+        await self._store_cause(name)
         outcome, conflicts = self._begin(name), 0
         with self._refusing_cancellation(name):
             while outcome is None:
@@ -75,7 +82,7 @@ class Run:
                     result = Raised(error)
                 outcome = await self._report(name, scope, result, options, conflicts)
                 conflicts += 1
-        return value_of(name, outcome)
+        return self._value_of(name, outcome)
 
     async def sleep(self, name: str, seconds: float) -> None:
         """Waits without occupying a worker."""
@@ -98,7 +105,18 @@ class Run:
         try:
             return await self._once("wait", f"{child.name}:result", child=child.id)
         except StepFailed as error:
-            raise RunFailed(child.id, error.error) from None
+            raise self._explain(RunFailed(child.id, error.error)) from None
+
+    async def begin_compensation(self, name: str, cause: object) -> None:
+        """Stores the cause as a failed step, so that changed code cannot go forward from undone steps.
+
+        A step or a wait in an `except` block does this by itself.
+        """
+        self._explain(sys.exception())
+        error = _printable(str(Raised(cause) if isinstance(cause, Exception) else cause))
+        with self._refusing_cancellation(name):
+            if self._begin(name) is None:
+                await self._outcome("step", name=name, error=error, attempts=1)
 
     @classmethod
     async def _resume(cls, transport: Transport, task: Task) -> Self | None:
@@ -138,6 +156,29 @@ class Run:
             return {"error": _printable(str(result.error))}
         return {"error": _printable(f"{result}\n{''.join(traceback.format_tb(result.error.__traceback__))}")}
 
+    async def _store_cause(self, name: str) -> None:
+        """Begins a compensation before this step, if the function handles an exception of its own."""
+        error = sys.exception()
+        if isinstance(error, Exception) and id(error) not in self._explained:
+            cause = f"cause of {plain(name)}".encode(errors="backslashreplace")
+            if len(cause) > MAX_NAME_BYTES:
+                cause = f"cause of {hashlib.sha256(cause).hexdigest()}".encode()
+            await self.begin_compensation(cause.decode(), error)
+
+    def _explain[E: BaseException | None](self, error: E) -> E:
+        self._explained[id(error)] = error
+        return error
+
+    def _value_of(self, name: str, outcome: Fields) -> Any:
+        match outcome["state"]:
+            case "succeeded":
+                return json.loads(outcome["result"])
+            case "timed_out":
+                raise self._explain(TimeoutError(f"no signal has come in step {name}"))
+            case "canceled":
+                raise self._explain(RunCanceled("the run was canceled"))
+        raise self._explain(StepFailed(name, outcome["error"]))
+
     def _begin(self, name: str) -> Fields | None:
         """Returns the stored outcome. Without one, the run is busy until the step has one."""
         if self._is_interrupted:
@@ -171,8 +212,10 @@ class Run:
             raise
 
     async def _once(self, action: str, name: str, **fields: object) -> Any:
+        await self._store_cause(name)
         with self._refusing_cancellation(name):
-            return value_of(name, self._begin(name) or await self._outcome(action, name=name, **fields))
+            outcome = self._begin(name) or await self._outcome(action, name=name, **fields)
+        return self._value_of(name, outcome)
 
     async def _report(
         self, name: str, scope: Scope, result: object, options: StepOptions, conflicts: int
@@ -268,17 +311,6 @@ def _marking_outage() -> Iterator[None]:
         if is_transient(error):
             raise Unavailable(f"Synod could not serve the run: {error}", error.code, error.status) from None
         raise
-
-
-def value_of(name: str, outcome: Fields) -> Any:
-    match outcome["state"]:
-        case "succeeded":
-            return json.loads(outcome["result"])
-        case "timed_out":
-            raise TimeoutError(f"no signal has come in step {name}")
-        case "canceled":
-            raise RunCanceled("the run was canceled")
-    raise StepFailed(name, outcome["error"])
 
 
 def _leaves(error: BaseException) -> Iterator[BaseException]:

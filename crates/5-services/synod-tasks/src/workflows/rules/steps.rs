@@ -41,6 +41,7 @@ pub fn act(
                 "the function has skipped the finished step {name:?}, so it may go on from undone steps; \
                  start a new run, or go on anyway with `synod workflows retry --force`"
             );
+            run.go_on();
             run.end(rows, Outcome::Failed { error })?;
             return rows.save(&run).map(|()| Reply::Suspended);
         }

@@ -424,3 +424,16 @@ fn changed_code_must_reach_the_wait_that_was_canceled_until_a_forced_retry() {
     world.apply(|rows| retry(rows, "r", true));
     assert_eq!(required(&mut world), [""; 0]);
 }
+
+#[test]
+fn only_a_forced_retry_skips_a_failure_whose_compensation_has_reported_no_step() {
+    let (mut world, turn) = World::with_run();
+    world.act("r", turn, &step("cause", Err("no"), 1));
+    assert_eq!(required(&mut world), ["cause"]);
+    for (force, expected) in [(false, vec!["cause"]), (true, vec![])] {
+        let turn = world.resume("r");
+        world.act("r", turn, &Action::Skip("cause".into()));
+        world.apply(|rows| retry(rows, "r", force));
+        assert_eq!(required(&mut world), expected);
+    }
+}
