@@ -302,6 +302,7 @@ const NODE_PREFIXES: &[&str] = &[
     "synod/checker/",
     "synod/consul/delays/",
     "synod/consul/locks/",
+    "synod/mesh/policy/rules/*/",
     "synod/outbox/rules-added",
     "synod/repairs/",
     "synod/replaced/",

@@ -92,12 +92,10 @@ impl Node {
 }
 
 /// Nodes keep their records of a team's objects going at its quota. But they also write Consul's keys and the
-/// outputs of jobs for clients. The status of a mesh proxy passes too, because the drains of all teams wait
-/// for it.
+/// outputs of jobs for clients.
 fn is_limited(writer_is_node: bool, put: &PutRequest) -> bool {
     let is_record = put.key.starts_with(b"synod/") && !put.key.starts_with(b"synod/consul/kv/");
-    let is_proxy_status = put.key.starts_with(b"synod/routers//") && put.lease != LeaseId::NONE;
-    !(is_proxy_status || (writer_is_node && (is_record || put.ignore_value)))
+    !(writer_is_node && (is_record || put.ignore_value))
 }
 
 /// Whether a put may use a team's allowance beyond its quota. With that, the team can still empty its queues,

@@ -3,6 +3,10 @@
 //! A router is anything that sends calls to instances or gives their addresses to clients. Each publishes a
 //! status under a lease, which lists the draining instances that it has released. A drain is complete when
 //! every status lists the instance. A router whose lease has expired is not waited for.
+//!
+//! The status of a team's mesh proxy counts towards that team's quota, but the drains of all teams wait for
+//! it. So such a proxy *withdraws* its status while it has no room to update it, which risks only its
+//! own calls.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,12 +14,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use synod_base::LeaseId;
+use synod_base::{LeaseId, teams};
 use synod_client::background::LoopStatus;
 use synod_client::session::grant_control_lease;
 use synod_client::{Advice, ClientError, Consistency, Kv};
 use synod_request::RequestError;
-use synod_request::kv::{KeyRange, PutRequest, RangeRequest};
+use synod_request::kv::{DeleteRangeRequest, KeyRange, PutRequest, RangeRequest};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::catalog::{Catalog, View};
@@ -59,6 +63,7 @@ pub struct Router<K> {
     /// The status that is known to be stored.
     published: Option<RouterStatus>,
     renew_at: Instant,
+    may_withdraw: bool,
 }
 
 impl<K: Kv> Registry<K> {
@@ -69,7 +74,7 @@ impl<K: Kv> Registry<K> {
         service: Option<&str>,
         name: &str,
     ) -> Result<Router<K>, RegistryError> {
-        self.router_under(keys::router(service.unwrap_or_default(), ""), name).await
+        self.router_under(keys::router(service.unwrap_or_default(), ""), name, false).await
     }
 
     /// Registers the mesh proxy of `service` as a router of all services. It needs no right on the statuses
@@ -80,10 +85,16 @@ impl<K: Kv> Registry<K> {
         service: &str,
         name: &str,
     ) -> Result<Router<K>, RegistryError> {
-        self.router_under(keys::proxy_routers(service).into(), name).await
+        let may_withdraw = teams::owner(service.as_bytes()).is_some();
+        self.router_under(keys::proxy_routers(service).into(), name, may_withdraw).await
     }
 
-    async fn router_under(&self, prefix: Bytes, name: &str) -> Result<Router<K>, RegistryError> {
+    async fn router_under(
+        &self,
+        prefix: Bytes,
+        name: &str,
+        may_withdraw: bool,
+    ) -> Result<Router<K>, RegistryError> {
         let mut router = Router {
             kv: self.kv.clone(),
             prefix,
@@ -91,9 +102,14 @@ impl<K: Kv> Registry<K> {
             name: name.to_owned(),
             published: None,
             renew_at: Instant::now(),
+            may_withdraw,
         };
-        router.publish(RouterStatus { name: name.to_owned(), ..RouterStatus::default() }).await?;
-        Ok(router)
+        let status = RouterStatus { name: name.to_owned(), ..RouterStatus::default() };
+        match router.publish(status).await {
+            // `Router::run` repeats a write that had no room, and reports its failures.
+            Err(error) if !router.must_withdraw(&error) => Err(error.into()),
+            _ => Ok(router),
+        }
     }
 
     /// Lists the routers of this service only or, for `None`, the routers of all services (the nodes).
@@ -168,7 +184,7 @@ impl<K: Kv> Router<K> {
             let is_waited_for = released.len() < draining.len();
             let status =
                 RouterStatus { name: self.name.clone(), complaints: routes.complaints(), released };
-            let published = timeout(STORE_TIMEOUT, self.publish(status)).await;
+            let published = timeout(STORE_TIMEOUT, self.publish_or_withdraw(status)).await;
             if attempts.record(published.unwrap_or(Err(RequestError::TimedOut.into()))).is_none() {
                 sleep(RETRY_DELAY).await;
                 continue;
@@ -184,6 +200,21 @@ impl<K: Kv> Router<K> {
                 let _either_way = timeout_at(self.renew_at, view.wait_for(differs)).await;
             }
         }
+    }
+
+    async fn publish_or_withdraw(&mut self, status: RouterStatus) -> Result<(), ClientError> {
+        let published = self.publish(status).await;
+        if published.as_ref().is_err_and(|error| self.must_withdraw(error))
+            && self.kv.get(self.key()).await?.1.is_some()
+        {
+            let range = KeyRange::one(self.key());
+            self.kv.delete(DeleteRangeRequest { range, ..Default::default() }).await?;
+        }
+        published
+    }
+
+    fn must_withdraw(&self, error: &ClientError) -> bool {
+        self.may_withdraw && matches!(error, ClientError::Request(RequestError::DiskFull))
     }
 
     async fn publish(&mut self, status: RouterStatus) -> Result<(), ClientError> {

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use synod_base::Revision;
+use synod_base::{Revision, teams};
 use synod_client::{ClientError, Consistency, Kv};
 use synod_request::kv::{DeleteRangeRequest, KeyRange, KeyValue, PutRequest, RangeRequest};
 
@@ -23,12 +23,16 @@ pub struct Policy {
 
 impl Rules {
     /// The rule that names both decides, then those that name one, where a denial wins, and then the one
-    /// that names neither. Without a rule, the call is denied.
+    /// that names neither. Without a rule, the call is denied. The denial of a deleted team counts as one
+    /// that names the caller.
     #[must_use]
     pub fn allow(&self, caller: &str, callee: &str) -> bool {
         let rule = |caller: &str, callee: &str| self.0.get(callee)?.get(caller).copied();
+        let of_team = || rule(&team_pattern(caller)?, ANY);
         rule(caller, callee)
-            .or_else(|| [rule(ANY, callee), rule(caller, ANY)].into_iter().flatten().min())
+            .or_else(|| {
+                [rule(ANY, callee), rule(caller, ANY), of_team()].into_iter().flatten().min()
+            })
             .or_else(|| rule(ANY, ANY))
             .unwrap_or(false)
     }
@@ -102,6 +106,18 @@ impl Policy {
 #[must_use]
 pub fn action(allows: bool) -> &'static str {
     if allows { "allow" } else { "deny" }
+}
+
+/// `TEAM--*` for a service with a team's prefix. Only the denial of a deleted team has such a caller.
+#[must_use]
+pub fn team_pattern(service: &str) -> Option<String> {
+    teams::owner(service.as_bytes()).map(|team| teams::prefix(team) + ANY)
+}
+
+/// The key of the rule that denies the calls of a deleted team, whose identities outlive it.
+#[must_use]
+pub fn team_denial_key(team: &str) -> String {
+    key(&(teams::prefix(team) + ANY), ANY)
 }
 
 fn key(caller: &str, callee: &str) -> String {

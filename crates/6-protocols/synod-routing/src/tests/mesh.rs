@@ -91,6 +91,19 @@ fn the_most_specific_rule_decides_and_a_denial_wins_a_tie() {
 }
 
 #[test]
+fn only_a_rule_that_names_both_services_admits_a_deleted_team() {
+    let mut rules = Rules::default();
+    rules.insert("shop--*", "*", false);
+    for (caller, callee) in [("*", "*"), ("*", "api"), ("shop--web", "*")] {
+        rules.insert(caller, callee, true);
+        assert!(!rules.allow("shop--web", "api"), "{rules:?}");
+    }
+    assert!(["shop", "shop-web", "shops--web"].iter().all(|caller| rules.allow(caller, "api")));
+    rules.insert("shop--web", "api", true);
+    assert!(rules.allow("shop--web", "api"));
+}
+
+#[test]
 fn an_id_names_one_service_of_one_trust_domain() {
     let service = |rest: &str| names::service_of("a", &format!("spiffe://{rest}"));
     assert_eq!(service("a/service/web.v2").as_deref(), Some("web.v2"));

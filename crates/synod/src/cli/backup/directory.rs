@@ -235,7 +235,7 @@ async fn prepare_buckets(
         if is_whole {
             all.push(restored);
         } else if !restored.properties.is_empty() {
-            copy_buckets(objects, vec![restored]).await.inspect_err(|_| {
+            bring_back(objects, restored).await.inspect_err(|_| {
                 eprintln!("synod: cannot bring back the bucket {name}, so no file was restored");
             })?;
         }
@@ -262,6 +262,20 @@ fn is_ignored(key: &str, bucket: &Properties) -> bool {
 
 fn is_enforced(bucket: &Properties) -> bool {
     bucket.get(OWNERSHIP).is_some_and(|name| name == "BucketOwnerEnforced")
+}
+
+/// Creates a lost bucket with its properties. After a failure it deletes the bucket, because the next restore
+/// would give no properties to one that exists.
+async fn bring_back(objects: &Objects, bucket: Bucket) -> Outcome {
+    let name = bucket.name.clone();
+    objects.create_bucket(&name).await?;
+    let copied = copy_buckets(objects, vec![bucket]).await;
+    if copied.is_err()
+        && let Err(error) = objects.delete_bucket(&name).await
+    {
+        eprintln!("synod: bucket {name} lacks settings; delete it before you try again: {error}");
+    }
+    copied
 }
 
 /// Keeps the properties that a target already has.

@@ -10,9 +10,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use synod::client::{ClientError, Kv, Remote, RequestError};
 use synod::kv::{Change, PutRequest, Refusal};
-use synod_base::readable::counted;
 use synod_base::{Revision, teams};
-use synod_resp::Reply;
 use synod_server::{ExtractError, ExtractedKey, ExtractedKeys, extract_redis_keys};
 use synod_tables::REDIS_TABLE;
 
@@ -71,15 +69,6 @@ impl RedisRestore {
     }
 }
 
-/// 0 for a user who may not run `INFO`.
-fn evicted_keys(redis: &Address) -> Result<u64, Failure> {
-    let Reply::Bulk(info) = Connection::open(redis)?.call(&["INFO", "stats"])? else {
-        return Ok(0);
-    };
-    let info = String::from_utf8_lossy(&info);
-    Ok(info.lines().find_map(|line| line.strip_prefix("evicted_keys:")?.parse().ok()).unwrap_or(0))
-}
-
 /// Returns `None` for a key that is not selected.
 type Rename<'a> =
     &'a dyn Fn(&ExtractedKeys, &ExtractedKey) -> Result<Option<NewName>, ExtractError>;
@@ -89,17 +78,8 @@ impl KeyRestore<'_> {
         let copy = &self.copy;
         let mut file =
             copy.extract(|into| extract_redis_keys(copy.reader()?, team.as_deref(), into))?;
-        let evicted_before = evicted_keys(to)?;
         let mut target = Target::new(Connection::open(to)?, self.replace);
-        let outcome = self.write_redis(&mut file, &mut target);
-        match evicted_keys(to) {
-            Ok(evicted) if evicted > evicted_before => eprintln!(
-                "synod: warning: Redis is at its maxmemory, and has evicted {} during the restore",
-                counted((evicted - evicted_before) as usize, "key")
-            ),
-            Ok(_) => {}
-            Err(_) => eprintln!("synod: warning: Redis does not say whether it has evicted keys"),
-        }
+        let outcome = target.fill(|target| self.write_redis(&mut file, target));
         self.report("Redis", &target.summary, outcome)
     }
 
@@ -112,7 +92,7 @@ impl KeyRestore<'_> {
             }
             meter.show(target.summary.total());
         }
-        target.finish()
+        Ok(())
     }
 
     pub fn etcd(&self) -> Outcome {

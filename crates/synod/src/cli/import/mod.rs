@@ -139,7 +139,7 @@ impl Redis {
     /// Says what was done, however the copy ends.
     fn fill(&self, to: &Address, copy: impl FnOnce(&mut Target) -> Outcome) -> Outcome {
         let mut target = Target::new(Connection::open(to)?, self.replace);
-        let outcome = copy(&mut target).and_then(|()| target.finish());
+        let outcome = target.fill(copy);
         target.summary.report(outcome, "import", "imported")
     }
 }

@@ -16,6 +16,7 @@ use super::connection::shown;
 use super::large_values::{self, COMMAND_BYTES, Words};
 use super::summary::{Reason, Summary};
 use super::{Connection, Failure, Outcome};
+use crate::cli::output::counted;
 
 /// Under way at once. Their replies must fit into the sockets' buffers: nothing is read during a write.
 const WINDOW_COMMANDS: usize = 1000;
@@ -79,7 +80,31 @@ impl Target {
         }
     }
 
-    /// Writes it, now or at the latest with [`Target::finish`].
+    /// Runs `write`, and waits until all is written. It warns if the server has evicted keys meanwhile.
+    pub fn fill(&mut self, write: impl FnOnce(&mut Target) -> Outcome) -> Outcome {
+        let evicted_before = self.evicted_keys()?;
+        write(self)?;
+        self.finish()?;
+        match self.evicted_keys() {
+            Ok(evicted) if evicted > evicted_before => eprintln!(
+                "synod: warning: the target is at its maxmemory, and has evicted {} meanwhile",
+                counted(evicted - evicted_before, "key")
+            ),
+            Ok(_) => {}
+            Err(_) => eprintln!("synod: warning: the target does not say if it has evicted keys"),
+        }
+        Ok(())
+    }
+
+    /// Returns 0 for a user who may not run `INFO`.
+    fn evicted_keys(&mut self) -> Result<u64, Failure> {
+        let Reply::Bulk(info) = self.connection.call(&["INFO", "stats"])? else { return Ok(0) };
+        let info = String::from_utf8_lossy(&info);
+        let count = info.lines().find_map(|line| line.strip_prefix("evicted_keys:")?.parse().ok());
+        Ok(count.unwrap_or(0))
+    }
+
+    /// Writes it, now or at the latest when [`Target::fill`] ends.
     pub fn take(&mut self, record: Record) -> Outcome {
         match record {
             Record::Aux(..) => {}
@@ -118,7 +143,7 @@ impl Target {
     }
 
     /// Waits until all is written, and committed also with asynchronous commit.
-    pub fn finish(&mut self) -> Outcome {
+    fn finish(&mut self) -> Outcome {
         self.flush()?;
         match self.connection.call(&["WAIT", "0", "0"])? {
             Reply::Error(why) if why.starts_with(b"NOPERM") => {

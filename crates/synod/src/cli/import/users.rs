@@ -1,5 +1,5 @@
 //! Copies users with their password hashes, from an ACL file or a server. Each replaces the target's user of
-//! that name.
+//! that name, except for `root`, who administers a Synod and shows no password there.
 //!
 //! The rules of a team's user are for that team's Redis, so such a user is neither copied nor replaced.
 
@@ -119,6 +119,11 @@ fn write(mut users: Vec<Line>, to: &mut Connection) -> Result<u64, Failure> {
         if has_team(&rules) {
             eprintln!("note: the user {label} has rules for a team's Redis, and is not copied");
             continue;
+        } else if name == "root" && has_root(to)? {
+            eprintln!(
+                "note: the target has its own user root, so that of the source is not copied"
+            );
+            continue;
         } else if name == "default" && has("on") && has("nopass") && !is_open(to)? {
             eprintln!(
                 "note: the user default has no password, and is not copied to a target that needs one"
@@ -150,6 +155,10 @@ fn write(mut users: Vec<Line>, to: &mut Connection) -> Result<u64, Failure> {
         true => Ok(count),
         false => Err(to.failure(format!("took {count} users, and refused {}", refused.join(", ")))),
     }
+}
+
+fn has_root(server: &mut Connection) -> Result<bool, Failure> {
+    Ok(matches!(server.call(&["ACL", "GETUSER", "root"])?, Reply::Array(_)))
 }
 
 /// Whether the server's default user needs no password.

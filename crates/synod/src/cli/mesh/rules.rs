@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use clap::{Args, Subcommand};
 use serde_json::json;
 use synod_routing::mesh::names::{self, InvalidName};
-use synod_routing::mesh::rules::{ANY, Rules, action};
+use synod_routing::mesh::rules::{ANY, Rules, action, team_pattern};
 
 use crate::cli::Outcome;
 use crate::cli::connect::Cluster;
@@ -16,7 +16,7 @@ use crate::cli::partitions::heading;
 #[derive(Args, Debug)]
 pub(super) struct Pair {
     /// Service that calls, or '*' for all
-    #[arg(value_parser = pattern)]
+    #[arg(value_parser = caller_pattern)]
     caller: String,
     /// Service that is called, or '*' for all
     #[arg(value_parser = pattern)]
@@ -49,6 +49,11 @@ pub(super) enum Action {
 
 impl Pair {
     pub async fn set(&self, allows: bool) -> Outcome {
+        if is_team_pattern(&self.caller) {
+            let why =
+                "only `synod teams delete` creates a rule for a prefix; name a service or '*'";
+            return Err(Failure::WrongUse(why.into()));
+        }
         let (Pair { caller, callee, .. }, kv) = (self, self.cluster.connect()?);
         Rules::set(&kv, caller, callee, allows).await?;
         writeln!(
@@ -105,7 +110,17 @@ fn print(rules: &Rules, json: bool) -> Outcome {
 
 /// The services that both patterns match.
 fn overlap<'a>(one: &'a str, other: &'a str) -> Option<&'a str> {
-    if one == ANY { Some(other) } else { (other == ANY || other == one).then_some(one) }
+    let covers_one = other == ANY || other == one || team_pattern(one).as_deref() == Some(other);
+    if one == ANY { Some(other) } else { covers_one.then_some(one) }
+}
+
+fn is_team_pattern(text: &str) -> bool {
+    team_pattern(text).as_deref() == Some(text)
+}
+
+/// Also accepts the caller in the denial of a deleted team, so that the rule can be deleted.
+fn caller_pattern(text: &str) -> Result<String, InvalidName> {
+    if is_team_pattern(text) { Ok(text.to_owned()) } else { pattern(text) }
 }
 
 fn pattern(text: &str) -> Result<String, InvalidName> {

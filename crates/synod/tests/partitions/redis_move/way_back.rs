@@ -109,6 +109,23 @@ fn another_cluster_with_equal_keys_cannot_finish_the_move() {
 }
 
 #[test]
+fn without_a_copier_only_the_frozen_cluster_that_was_copied_can_finish_the_move() {
+    let Some(source) = redis("--min-replicas-to-write 1000000") else { return };
+    let (moving, other) = (move_with(&source, 1), move_with(&source, 1));
+    for cluster in [&moving, &other] {
+        talk(&mut cluster.nodes.client(0), "SET visits 1 -> OK");
+    }
+    moving.start("back").kill();
+    for cluster in [&moving, &other] {
+        talk(&mut cluster.nodes.client(0), "SYNOD.MOVE FREEZE -> OK");
+    }
+    other.run("finish --stop-writes", 1, "no record that it was copied");
+    talk(&mut source.client(), "INCR visits -> NOREPLICAS");
+    moving.run("finish --stop-writes", 0, "Redis accepts writes");
+    talk(&mut source.client(), "INCR visits -> 2");
+}
+
+#[test]
 fn a_linked_site_is_told_to_remove_its_links_before_the_finish() {
     let Some(source) = redis("--min-replicas-to-write 1000000") else { return };
     let (moving, tokyo) = (move_with(&source, 1), Nodes::start(1));

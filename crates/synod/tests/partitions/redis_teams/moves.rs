@@ -7,7 +7,7 @@ use synod_testkit::process::Process;
 use synod_testkit::redis::{RealRedis, talk, text};
 use synod_testkit::{refused, succeed, synod};
 
-use super::Teams;
+use super::{EVICTION, Teams, fill};
 
 fn redis(settings: &[&str]) -> Option<RealRedis> {
     RealRedis::start(&[&["--repl-diskless-sync-delay", "0"], settings].concat())
@@ -58,7 +58,7 @@ fn the_rules_of_members_and_former_members_reach_no_other_redis() {
     fs::write(&file, listed).unwrap();
     for source in [file.to_str().unwrap(), &teams.url("root", 0)] {
         let printed = succeed(&["import", "redis", "--users", source, "--to", &to]);
-        assert_eq!(printed.trim(), "imported 2 users");
+        assert_eq!(printed.trim(), "imported 1 user");
     }
 }
 
@@ -78,6 +78,30 @@ fn copied_users_do_not_replace_those_of_teams() {
     assert!(String::from_utf8_lossy(&output.stderr).contains("would replace: shop"), "{output:?}");
     talk(&mut old.client(), "SET visits 1 -> OK");
     talk(&mut teams.client("shop", 0), "SET visits 1 -> OK");
+}
+
+#[test]
+fn a_user_named_root_in_the_source_does_not_fail_the_finish_or_replace_synods() {
+    let Some(old) = redis(&[]) else { return };
+    let teams = Teams::start(1);
+    for name in ["root", "app"] {
+        talk(&mut old.client(), &format!("ACL SETUSER {name} on >old ~* &* +@all -> OK"));
+    }
+    let _follower = start_move(&teams, "follow", &old);
+    let output = move_command(&teams, FINISH, &old).output().unwrap();
+    let notes = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() && notes.contains("its own user root"), "{notes}");
+    talk(&mut teams.client("root", 0), "ACL USERS -> app blog root shop");
+}
+
+#[test]
+fn an_import_warns_if_it_has_made_the_target_evict_keys() {
+    let teams = Teams::start(1);
+    fill(&mut teams.client("root", 0));
+    talk(&mut teams.client("shop", 0), EVICTION);
+    let [source, target] = ["root", "shop"].map(|user| teams.url(user, 0));
+    let output = synod(&["import", "redis", &source, "--to", &target]).output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stderr).contains("has evicted"), "{output:?}");
 }
 
 #[test]

@@ -214,6 +214,35 @@ fn a_lost_bucket_does_not_publish_files_that_are_restored_to_other_paths() {
 }
 
 #[test]
+fn a_lost_bucket_whose_settings_are_refused_gets_them_from_the_next_restore() {
+    let (op, runtime) = (Operator::with(1, &["--jobs=false"]), runtime());
+    let _entered = runtime.enter();
+    let objects = Files::new(remote(&op.cluster.clients())).objects();
+    runtime.block_on(objects.create_bucket("docs")).unwrap();
+    let block = Some("BlockPublicAcls".into());
+    runtime.block_on(objects.set_bucket_property("docs", PUBLIC_ACCESS_BLOCK, block)).unwrap();
+    assert_eq!(op.feed("files put - docs/a/first", "12345").code, 0);
+    op.run("backups create saved");
+    op.run("files rm docs/a/first");
+    runtime.block_on(objects.delete_bucket("docs")).unwrap();
+    op.run("roles create owner");
+    op.run("roles grant owner write directory docs");
+    op.run("roles grant owner readwrite directory docs/a");
+    for (user, role) in [("root", "root"), ("ann", "owner")] {
+        let end = op.feed(&format!("users create {user} --role {role} --new-password-stdin"), "pw");
+        assert_eq!(end.code, 0, "{end:?}");
+    }
+    op.run("auth enable");
+    let restore = |user: &str| {
+        op.insist(&format!("backups restore saved --directory docs/a --user {user}:pw"))
+    };
+    let refusal = restore("ann");
+    assert!(refusal.code == 1 && refusal.err.contains("cannot bring back"), "{refusal:?}");
+    let end = restore("root");
+    assert!(end.code == 0 && !end.err.contains("does not get the"), "{end:?}");
+}
+
+#[test]
 fn the_rights_on_a_name_suffice_to_restore_a_topic_or_directory_there() {
     let op = Operator::with(1, &["--jobs=false"]);
     op.run("topics produce orders a b");

@@ -1,7 +1,9 @@
 //! What teams can and cannot do to each other through the mesh, routes and the registry.
 
 use serde_json::{Value, json};
-use synod::client::{Access, Credentials, Remote, RemoteOptions};
+use synod::client::{Access, Credentials, Kv, Remote, RemoteOptions};
+use synod::kv::PutRequest;
+use synod_base::LeaseId;
 use synod_files::Files;
 use synod_files::objects::{Draft, Properties};
 use synod_testkit::web_client::WebClient;
@@ -35,6 +37,12 @@ impl Teams {
         WebClient::at(&self.0.0.endpoints()).logged_in(&format!("{user}:pw"))
     }
 
+    fn remote(&self, user: &str) -> Remote {
+        let credentials = Some(Credentials { user: user.into(), password: "pw".into() });
+        let access = Access { credentials, ..Access::default() };
+        Remote::with_access(&[self.0.0.endpoints()], RemoteOptions::default(), &access).unwrap()
+    }
+
     fn run(&self, user: &str, line: &str) -> String {
         stdout(self.0.command(line).env("SYNOD_USER", format!("{user}:pw")))
     }
@@ -66,11 +74,37 @@ fn a_deleted_teams_identity_stays_denied_and_keeps_its_name_taken_until_it_is_re
     let api = teams.0.callee("blog--api", &app.address, "--user blog:pw");
     assert_eq!(TlsClient::open(&api.address, "web", &identity).get("/"), Some(403));
     let rules = teams.run("root", "mesh rules list --json");
-    assert!(rules.lines().count() == 3 && !rules.contains("billing"), "{rules}");
+    assert!(rules.lines().count() == 4 && !rules.contains("billing"), "{rules}");
     teams.run("root", "mesh rotate");
     assert_contains(&teams.fail("root", "teams create shop"), "synod mesh rotate --revoke");
     teams.run("root", "mesh rotate --revoke");
     teams.create("shop");
+}
+
+#[test]
+fn a_rule_for_all_callers_admits_the_next_team_but_not_a_deleted_one() {
+    let (teams, app) = (Teams::start(), Backend::start("a"));
+    teams.run("root", "mesh allow * api");
+    let api = teams.0.callee("api", &app.address, "--user root:pw");
+    let call = |identity: &[u8]| TlsClient::open(&api.address, "web", identity).get("/");
+    let [shop, blog] = ["shop", "blog"].map(|team| {
+        teams.run("root", &format!("mesh grant {team}--web --role team:{team}"));
+        teams.0.identity(&format!("{team}--web"), &format!("--user {team}:pw"))
+    });
+    assert_eq!(call(&shop), Some(200));
+    teams.run("root", "teams delete shop");
+    until("the denial", || call(&shop) == Some(403));
+    assert_eq!(call(&blog), Some(200));
+
+    teams.run("root", "teams delete blog");
+    until("the second denial", || call(&blog) == Some(403));
+    teams.run("root", "mesh rules delete blog--* *");
+    until("the general rule", || call(&blog) == Some(200));
+
+    teams.run("root", "mesh rotate --revoke");
+    teams.create("shop");
+    let next = teams.0.identity("shop--web", "--user root:pw");
+    until("the next team's call", || call(&next) == Some(200));
 }
 
 #[test]
@@ -160,15 +194,34 @@ fn the_proxy_of_a_team_at_its_quota_does_not_hold_up_the_drains_of_another() {
     until("the quota", || {
         !teams.0.command("put blog--a x --user blog:pw").output().unwrap().status.success()
     });
-    // These statuses take the team beyond its allowance for changes of state.
+    // Statuses of decreasing size use up the team's allowance for changes of state.
     teams.web("blog").send("POST", "/v3/lease/grant", r#"{"ID":7,"TTL":600}"#).is(200);
-    let put = format!("put synod/routers//blog--api/7 {}", "x".repeat(100_000));
-    for _ in 0..3 {
-        teams.run("blog", &format!("{put} --lease 7"));
-    }
-    assert_contains(&teams.fail("blog", "put synod/routers//blog--api/8 x"), "space");
+    block_on(async {
+        let remote = teams.remote("blog");
+        for size in [100_000, 4000, 1] {
+            let status = PutRequest {
+                key: "synod/routers//blog--api/7".into(),
+                value: vec![b'x'; size].into(),
+                lease: LeaseId(7),
+                ..PutRequest::default()
+            };
+            let mut accepted = 0;
+            while remote.put(status.clone()).await.is_ok() {
+                accepted += 1;
+                assert!(accepted < 200 && accepted * size < 300_000, "the quota sets no limit");
+            }
+        }
+    });
     teams.run("shop", "services register shop--web 127.0.0.1:1 --id shop--1");
     teams.run("shop", "services drain shop--1 --wait=30s");
+    let proxies = || {
+        let statuses = teams.run("shop", "get synod/routers//blog--api/ --prefix");
+        statuses.matches("mesh proxy").count()
+    };
+    assert_eq!(proxies(), 0);
+    let _second = teams.0.caller("blog--api", "--user blog:pw");
+    teams.run("root", "teams alter blog --quota 1GiB");
+    until("the statuses of both proxies", || proxies() == 2);
 }
 
 #[test]
@@ -208,11 +261,7 @@ fn an_unfinished_restore_of_files_leaves_no_usage_to_the_next_team() {
         team["bytes_by_kind"]["files"].as_u64().unwrap()
     };
     block_on(async {
-        let credentials = Some(Credentials { user: "root".into(), password: "pw".into() });
-        let access = Access { credentials, ..Access::default() };
-        let remote =
-            Remote::with_access(&[teams.0.0.endpoints()], RemoteOptions::default(), &access);
-        let files = Files::new(remote.unwrap());
+        let files = Files::new(teams.remote("root"));
         let draft = Draft { target: "shop--img/".into(), token: 1 };
         files.put(&draft.anchor(), "").await.unwrap();
         let path = format!("{}a", draft.prefix());

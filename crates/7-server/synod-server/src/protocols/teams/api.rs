@@ -17,6 +17,7 @@ use synod_net::auth::{AuthSnapshot, Passwords};
 use synod_node::{Identity, RequestError};
 use synod_protocol::objects::ObjectError;
 use synod_protocol::{ApiGuard, Context, json_response};
+use synod_routing::mesh::rules::team_denial_key;
 use synod_state::auth::{Access, AuthRefusal, PasswordHash};
 use synod_state::kv::Change as KeyChange;
 use synod_tables::{MAX_PARTITIONS, QuotaTarget, TableError, Team, TeamReport, TeamState};
@@ -193,7 +194,9 @@ impl TeamApi {
     async fn activate(&self, name: &str, team: Team, password: PasswordHash) -> Result<(), String> {
         let teams = &self.teams;
         let share = KeyChange::new().put(format!("{JOB_SHARE_PREFIX}{}", teams::prefix(name)), "");
-        teams.kv.txn(share.into_txn()).await.map_err(|error| error.to_string())?;
+        // The identities of an earlier team with this name have expired or are revoked.
+        let change = share.delete(team_denial_key(name));
+        teams.kv.txn(change.into_txn()).await.map_err(|error| error.to_string())?;
         teams.add_members(name, password).await.map_err(|error| error.to_string())?;
         let activated =
             teams.router.change_team(name, team.id, |team| team.state = TeamState::Active);

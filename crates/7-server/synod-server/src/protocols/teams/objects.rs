@@ -15,7 +15,7 @@ use synod_files::objects::DRAFT_PREFIX;
 use synod_files::{FileError, FileInfo, List};
 use synod_jobs::cluster::{JobId, names};
 use synod_registry::Registry;
-use synod_routing::mesh::rules::action;
+use synod_routing::mesh::rules::{action, team_denial_key};
 use synod_routing::route::Route;
 use synod_routing::store::RouteStore;
 use synod_routing::table::RouteTable;
@@ -24,6 +24,7 @@ use synod_tables::{TEAM_PREFIX, TeamState};
 use synod_worker::{cancel_job, unfinished_jobs_using};
 
 use super::Teams;
+use crate::protocols::tls_keys::validity_of_identities;
 
 /// A team in the state `Deleting`, whose record does not change any more.
 pub(super) struct Deletion<'a> {
@@ -88,10 +89,9 @@ impl Teams {
 
     /// The first step of a deletion. It does nothing unless this team is being deleted.
     pub(super) async fn revoke_access(&self, name: &str) -> Result<(), String> {
-        match self.deletion(name).await? {
-            Some(deletion) => deletion.revoke_access().await,
-            None => Ok(()),
-        }
+        let Some(deletion) = self.deletion(name).await? else { return Ok(()) };
+        deletion.revoke_access().await?;
+        deletion.deny_identities().await
     }
 
     /// A job's rights are checked only when it is submitted, so each of these could reach the objects of
@@ -188,9 +188,27 @@ impl Deletion<'_> {
         Ok(())
     }
 
+    /// Keeps the mesh's rules with `*` from admitting the team's identities. It must follow `revoke_access`,
+    /// after which the team gets no more of them.
+    async fn deny_identities(&self) -> Result<(), String> {
+        let Teams { kv, router, .. } = self.teams;
+        let failed = |why: String| format!("cannot deny its mesh identities: {why}");
+        let now_ms = kv.node().clock().now_ms();
+        let validity = validity_of_identities(router, self.name, now_ms).await;
+        if validity.map_err(|error| failed(error.reason))?.is_some() {
+            let key = team_denial_key(self.name);
+            let if_absent = self.guarded().if_created_at(key.clone(), Revision(0));
+            let change = if_absent.put(key, action(false));
+            kv.txn(change.into_txn()).await.map_err(|error| failed(error.to_string()))?;
+        }
+        Ok(())
+    }
+
     /// Deletes all objects, and then frees the name. It fails while some are still ending.
     pub async fn finish(&self) -> Result<(), String> {
         self.revoke_access().await?;
+        // The denial may need the space that the next steps free.
+        let denied = self.deny_identities().await;
         // The data is deleted even while jobs cannot end, for example in a full store. Their records stay
         // until then, because the coordinator needs them to remove temporary files.
         let jobs_ended = self.end_jobs().await;
@@ -204,7 +222,7 @@ impl Deletion<'_> {
                 self.teams.kv.txn(change.into_txn()).await.map_err(|error| failed(kind, error))?;
             }
         }
-        jobs_ended?;
+        denied.and(jobs_ended)?;
         if let Some(object) = self.teams.any_object(self.name).await? {
             return Err(format!("the team still has {object}"));
         }

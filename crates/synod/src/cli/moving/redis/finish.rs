@@ -6,6 +6,7 @@
 
 use std::time::{Duration, Instant};
 
+use super::changes::Changes;
 use super::copier::{Copier, NOT_RUNNING};
 use super::fence::{Fence, Mode, SETTING, disconnect_waiting_clients};
 use super::heartbeat::keep_alive;
@@ -14,6 +15,7 @@ use super::repair::{Repair, mark_as_changed};
 use super::synod_port::{LINKED, Status, Synod};
 use super::topology::{Master, Topology, write_count};
 use super::verify::{catch_up, report_differences, require_equal, without_offset};
+use super::witness::Witnesses;
 use super::{checked, failed, message, report, warn};
 use crate::cli::import::{Connection, users};
 use crate::cli::moving::Finish;
@@ -189,6 +191,13 @@ impl Switch {
         let mut copier = Copier::find(&self.synod, &self.masters)?;
         if copier.is_none() && !is_frozen {
             return failed(NOT_RUNNING);
+        } else if copier.is_none() && !self.has_witness()? {
+            return failed(format!(
+                "Synod rejects writes, but has no record that it was copied to {}; check that the \
+                 URL and --to are those of `synod move back`; if they are, all nodes may have \
+                 restarted, so run `synod move abandon` and `synod move back`",
+                self.topology.label
+            ));
         } else if self.synod.is_linked()? {
             return failed(LINKED);
         } else if is_frozen {
@@ -209,6 +218,12 @@ impl Switch {
         let saved = fence.save(Mode::Writable);
         self.disconnect_synod_clients();
         saved
+    }
+
+    /// Whether a copier has read this Synod for this Redis. Being frozen with equal keys is no proof.
+    fn has_witness(&self) -> Result<bool, Failure> {
+        let epoch = Changes::new(&self.synod)?.epoch();
+        Ok(Witnesses::new(&self.synod, &epoch, &self.topology.label).exist())
     }
 
     /// Returns when both sides are equal, and the copier is close behind.

@@ -177,9 +177,13 @@ impl Move {
                 self.restart_copier(fault);
             }
             self.wait_for_copier();
-            let is_finished = self.sides.run(&format!("{FINISH} --timeout 5s"));
+            let mut finish = self.sides.spawn(&format!("{FINISH} --timeout 5s"));
+            let is_finished = sides::succeeds(&mut finish);
+            // A frozen Synod whose nodes have all restarted cannot show that it is the source.
+            let is_unproven = fault == Fault::Restart(Role::Source)
+                && finish.stderr().contains("no record that it was copied");
             // An emptied Redis cannot take over from a Synod that an earlier `finish` has frozen.
-            if !is_finished && discards && self.source == Side::Synod {
+            if !is_finished && (discards || is_unproven) && self.source == Side::Synod {
                 self.sides.run("abandon");
             }
             is_finished.then_some(())
