@@ -57,7 +57,9 @@ pub fn give_back_when_idle() -> std::io::Result<()> {
     #[cfg(all(feature = "mimalloc", target_os = "linux"))]
     std::thread::Builder::new().name("synod-memory".into()).spawn(|| {
         const INTERVAL: std::time::Duration = std::time::Duration::from_secs(5);
-        let mut has_paused_huge_pages = false;
+        /// The other threads stop their work to release memory, so they are asked only for the first minute.
+        const THREAD_ROUNDS: u32 = 12;
+        let (mut has_paused_huge_pages, mut thread_rounds) = (false, 0..THREAD_ROUNDS);
         loop {
             let before = mimalloc_option::cpu_time();
             std::thread::sleep(INTERVAL);
@@ -65,8 +67,14 @@ pub fn give_back_when_idle() -> std::io::Result<()> {
                 // Otherwise the kernel would soon fill the gaps again, to make huge pages.
                 has_paused_huge_pages |= allow_huge_pages(false);
                 mimalloc_option::purge_all();
-            } else if std::mem::take(&mut has_paused_huge_pages) {
-                allow_huge_pages(true);
+                if thread_rounds.next().is_some() {
+                    synod_base::memory::thread_cache::request_release(mimalloc_option::purge_all);
+                }
+            } else {
+                thread_rounds = 0..THREAD_ROUNDS;
+                if std::mem::take(&mut has_paused_huge_pages) {
+                    allow_huge_pages(true);
+                }
             }
         }
     })?;
@@ -144,7 +152,7 @@ mod mimalloc_option {
         unsafe { mi_option_set(option, value.into()) };
     }
 
-    /// Returns all free memory to the system, also if that splits huge pages.
+    /// Returns the shared free memory and that of this thread to the system, also if that splits huge pages.
     pub fn purge_all() {
         const MIN_KIB: mi_option_t = libmimalloc_sys::mi_option_arena_purge_min_size;
         set(MIN_KIB, 64);

@@ -7,6 +7,7 @@ mod pool;
 mod reservation;
 #[cfg(test)]
 mod tests;
+pub mod thread_cache;
 
 pub use budget::{MemoryBudget, MemoryGauge, MemoryUse};
 pub use intake::Intake;

@@ -20,9 +20,11 @@ mod disk_space;
 mod format;
 mod idle_delay;
 mod inodes;
+mod inputs;
 mod log_writer;
 mod partition_tasks;
 mod peer_traffic;
+mod periodic;
 mod reclaimer;
 mod replies;
 mod request_kind;
@@ -47,18 +49,16 @@ use synod_client::background::{LoopStatus, essential_thread};
 use synod_net::auth::AuthSnapshot;
 use synod_net::log_limit::LogLimit;
 use synod_net::threads::Dispatcher;
-use synod_node::request::Reply;
-use synod_node::{Effects, Identity, Node, Request, TuningStatus};
+use synod_node::{Effects, Node, TuningStatus};
 use synod_request::groups::NodeSummary;
 use synod_storage::engine::{Engine, EngineError};
 use synod_storage::wal::Wal;
-use synod_worker::check_job_records;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, watch};
 
 use crate::cluster_time::ClusterTime;
 use crate::error::ServerError;
 use crate::metrics::Metrics;
-use crate::peer::{Directories, JoinAnswer, PeerEvent, Transport};
+use crate::peer::{Directories, PeerEvent, Transport};
 use crate::threads::{Takeover, poll_when_woken};
 use deferred_reads::DeferredReads;
 use disk_space::DiskMonitor;
@@ -68,7 +68,7 @@ use partition_tasks::{Finished, PartitionTasks};
 use peer_traffic::PeerTraffic;
 use reclaimer::Reclaimer;
 use streams::Streams;
-use waiting::{Waiting, WaitingRequest};
+use waiting::Waiting;
 
 /// What the loop is made of.
 pub(crate) struct LoopParts {
@@ -314,133 +314,6 @@ impl NodeLoop {
         }
     }
 
-    /// Takes a bounded amount of pending input without waiting.
-    fn drain_inputs(&mut self) -> Result<(), ServerError> {
-        // Needed under constant load too: the node truncates its log only after a persist completes.
-        if let Ok(event) = self.engine_events.try_recv() {
-            self.on_engine(event)?;
-        }
-        if self.tasks.are_running() {
-            self.tasks.collect(&mut self.node, self.clock.now());
-        }
-        self.collect_log()?;
-        self.take_frames();
-        for _ in 0..MAX_INPUTS_PER_TURN {
-            let Ok(inbound) = self.inbox.try_recv() else { break };
-            self.lone_requests = 0;
-            self.on_inbound(inbound);
-        }
-        Ok(())
-    }
-
-    fn take_frames(&mut self) {
-        for _ in 0..MAX_INPUTS_PER_TURN {
-            let Ok(event) = self.peer_events.try_recv() else { break };
-            self.on_peer(event);
-        }
-    }
-
-    fn on_inbound(&mut self, inbound: Inbound) {
-        let since = std::time::Instant::now();
-        let now = self.clock.node_time(since);
-        match inbound {
-            Inbound::Request(request, reply) => {
-                self.submit(now, since, Identity::Node, request, reply)
-            }
-            Inbound::RequestBy(who, request, reply) => self.submit(now, since, who, request, reply),
-            Inbound::OpenStream(stream, deliveries) => self.streams.open(stream, deliveries),
-            Inbound::Watch(request) => {
-                self.streams.on_request(&request);
-                self.node.on_watch(now, request);
-            }
-        }
-    }
-
-    fn submit(
-        &mut self,
-        now: Instant,
-        since: std::time::Instant,
-        who: Identity,
-        mut request: Request,
-        mut reply: oneshot::Sender<Reply>,
-    ) {
-        let kind = RequestKind::of(&request);
-        if let Request::Write(command) = &mut request {
-            let (auth, kv) = (self.node.auth(), self.node.kv());
-            let checked = route_authors::check(auth, kv, &who, command).and_then(|mut all| {
-                all.extend(check_job_records(auth, kv, &who, command)?);
-                Ok(all)
-            });
-            match checked {
-                Ok(conditions) => reply = conditional_write::require(conditions, command, reply),
-                // The client may have gone.
-                Err(refusal) => return drop(reply.send(Err(refusal.into()))),
-            }
-        }
-        let is_proposal = matches!(request, Request::Write(_));
-        if is_proposal {
-            self.metrics.proposals.inc();
-            self.metrics.etcd.proposals_pending.inc();
-        }
-        if matches!(request, Request::MemberAdd { .. } | Request::MemberRemove { .. }) {
-            let connected = self.transport.connected();
-            let connected = connected.map(|(peer, at)| (peer, self.clock.node_time(at)));
-            self.node.on_connections(connected.collect());
-        }
-        let token = self.waiting.insert(WaitingRequest { reply, kind, is_proposal, since });
-        self.node.on_request_by(now, who, token, request);
-    }
-
-    fn on_peer(&mut self, event: PeerEvent) {
-        match event {
-            PeerEvent::Frame { from, body, connection, permit } => {
-                self.metrics.peer_frames_received.inc();
-                self.traffic.received(from, &body);
-                if let Err(error) = self.node.on_frame(self.clock.now(), from, body) {
-                    if let Some(suppressed) = self.bad_frames.pass() {
-                        tracing::warn!(%from, suppressed, "malformed frame, closing the \
-                            connection: {error}");
-                    }
-                    connection.close();
-                }
-                drop(permit);
-            }
-            PeerEvent::Connected { from, peer_url } => self.transport.learn(from, &peer_url),
-            PeerEvent::Unreachable(peer) => {
-                if let Some(member) = self.node.members().iter().find(|own| own.id == peer) {
-                    self.metrics.peer_failures(member).inc();
-                }
-                self.node.on_peer_unreachable(peer);
-            }
-            PeerEvent::Refused(peer) => {
-                self.metrics.peer_refusals.inc();
-                self.node.on_peer_refused(peer);
-            }
-            PeerEvent::Outdated(peer) => self.on_older_peer(peer),
-            PeerEvent::Join(answer) => {
-                let (cluster, format) = (self.node.header().cluster, self.node.format());
-                // The one who asked may have gone; then nobody is told.
-                drop(answer.send(JoinAnswer::new(cluster, self.node.members(), format)));
-            }
-        }
-    }
-
-    fn on_engine(&mut self, event: EngineEvent) -> Result<(), ServerError> {
-        match event {
-            EngineEvent::Persisted { ticket, result: Ok(()) } => {
-                self.node.on_engine_persisted(ticket)
-            }
-            EngineEvent::Persisted { ticket, result: Err(EngineError::NoSpace(why)) } => {
-                tracing::warn!("the storage engine ran out of disk space: {why}");
-                self.disk.retry_persist(ticket);
-            }
-            EngineEvent::Persisted { result: Err(error), .. } | EngineEvent::Unreadable(error) => {
-                return Err(error.into());
-            }
-        }
-        Ok(())
-    }
-
     /// Runs turns and their effects for a limited time. Returns when the next turn is due.
     async fn run_turns(&mut self) -> Result<Instant, ServerError> {
         let mut began = None;
@@ -557,48 +430,6 @@ impl NodeLoop {
         }
     }
 
-    /// Once a second, more often while the log waits for room.
-    fn run_periodic_checks(&mut self, now: Instant) {
-        if !self.disk.is_due(now) {
-            return;
-        }
-        self.log.retry();
-        self.node.storage().files.set_format(self.node.format());
-        self.check_storage();
-        self.check_disk_space(now);
-        self.reclaimer.on_check(self.disk.is_full_for_bulk());
-        if let Some(ticket) = self.disk.take_persist_retry() {
-            self.persist(ticket);
-        }
-        self.tuning.send_replace(self.node.tuning_status());
-        let leader = self.node.status().leader;
-        if leader != self.leader {
-            self.leader = leader;
-            self.metrics.leader_changes.inc();
-            tracing::info!(%leader, "leader");
-        }
-    }
-
-    fn check_disk_space(&mut self, now: Instant) {
-        if self.disk.check(now, &*self.engine, self.node.unwritten_bytes()) {
-            self.report_disk_state();
-        }
-        self.disk.report_bulk_room(now, &mut self.node);
-        if let Some(bytes) = self.disk.available_bytes() {
-            self.node.on_free_space(bytes);
-        }
-    }
-
-    fn report_disk_state(&mut self) {
-        let full = self.disk.is_full();
-        if full {
-            tracing::warn!("the disk is full: writes are rejected until space is freed");
-        } else {
-            tracing::info!("disk space is available again: writes are accepted");
-        }
-        self.node.on_disk_full(full);
-    }
-
     fn persist(&mut self, ticket: u64) {
         let engine = self.engine.clone();
         let done = self.on_engine_event.clone();
@@ -609,9 +440,6 @@ impl NodeLoop {
         }));
     }
 }
-
-/// Requests, and frames, that the node takes before it must turn.
-const MAX_INPUTS_PER_TURN: usize = 4096;
 
 const TURN_TIME_BUDGET: Duration = Duration::from_millis(10);
 

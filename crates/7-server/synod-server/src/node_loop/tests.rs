@@ -6,8 +6,8 @@ use synod_base::ClusterId;
 use synod_base::disk::{Disk, DiskFault, VirtualDisk};
 use synod_client::NodeHandle;
 use synod_node::{
-    LogRetention, Member, NodeConfig, NodeStatus, PieceSize, Reply, RequestError, Response, Rules,
-    Start, Timing, boot,
+    LogRetention, Member, NodeConfig, NodeStatus, PieceSize, Reply, Request, RequestError,
+    Response, Rules, Start, Timing, boot,
 };
 use synod_state::kv::{Command, KeyRange, PutRequest, RangeRequest};
 use synod_storage::engine::MemoryEngine;

@@ -6,14 +6,14 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::num::NonZeroUsize;
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::{Arc, Condvar, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use synod_base::lock;
 use synod_base::thread_times::{ThreadKind, counted};
 
-use super::STACK_BYTES;
+use super::{STACK_BYTES, wait_idly};
 
 /// Dropping it discards the queue and waits for the running jobs.
 pub(crate) struct Pool {
@@ -102,7 +102,7 @@ impl Shared {
         let mut state = lock(&self.state);
         while !state.is_closed {
             let Some(job) = state.queue.pop_front() else {
-                state = self.has_jobs.wait(state).unwrap_or_else(PoisonError::into_inner);
+                state = wait_idly(&self.has_jobs, &self.state, state);
                 continue;
             };
             state.threads.insert(number, Some(Instant::now()));

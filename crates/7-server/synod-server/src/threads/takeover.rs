@@ -23,7 +23,7 @@ use synod_base::thread_times::{CountedThread, ThreadKind, counted};
 use synod_client::background::essential_thread;
 use tokio::runtime::Runtime;
 
-use super::STACK_BYTES;
+use super::{STACK_BYTES, wait_idly};
 
 type Job = Box<dyn FnOnce() + Send>;
 type EventLoop<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -87,7 +87,7 @@ struct State<'a, T> {
     /// The loop, while its thread runs a job.
     suspended: Option<EventLoop<'a, T>>,
     job_count: u64,
-    /// The standby waits without a timeout, so that an idle node has no wake-ups.
+    /// The standby waits for the next job, so that an idle node has few wake-ups.
     is_standby_asleep: bool,
     has_ended: bool,
     /// The thread that has the loop, or has suspended it.
@@ -162,8 +162,9 @@ impl<'a, T> Pair<'a, T> {
                 return Some(event_loop);
             }
             state.is_standby_asleep = true;
-            let waited = self.changed.wait_while(state, |s| s.is_standby_asleep && !s.has_ended);
-            state = waited.unwrap_or_else(PoisonError::into_inner);
+            while state.is_standby_asleep && !state.has_ended {
+                state = wait_idly(&self.changed, &self.state, state);
+            }
         }
         None
     }

@@ -21,6 +21,7 @@ use lsm_tree::{
     InternalValue, KvSeparationOptions, SeqNo, ValueType,
 };
 use synod_base::lock;
+use synod_base::memory::thread_cache;
 use synod_base::thread_times::{ThreadKind, counted};
 
 use super::blob_directory::SyncOnFinish;
@@ -308,6 +309,7 @@ impl Tree {
 
     /// For the background threads: waits until `is_due`, or for a second. `None` if they must end.
     pub fn wait_for_work(&self, is_due: impl Fn(&State) -> bool) -> Option<MutexGuard<'_, State>> {
+        thread_cache::release_if_requested();
         let must_end = |state: &State| self.is_closing.load(Relaxed) || state.failure.is_some();
         let waits = |state: &mut State| !is_due(state) && !must_end(state);
         let waited = self.changed.wait_timeout_while(lock(&self.state), POLL_INTERVAL, waits);
