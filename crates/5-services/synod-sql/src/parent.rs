@@ -61,6 +61,16 @@ impl Parent {
         keys.any(|key| matches!(&key.columns[..], [only] if same(only, &self.column)))
     }
 
+    /// Why `follower` cannot follow a table with this definition.
+    pub fn obstacle(&self, follower: &str, schema: &Schema) -> Option<String> {
+        let Parent { table, column, .. } = self;
+        (!self.is_unique_in(schema)).then(|| {
+            format!(
+                "`{follower}` cannot follow `{table}`, because `{column}` is no unique key there"
+            )
+        })
+    }
+
     /// Fails unless [`Self::is_unique_in`] holds.
     pub fn check_unique_in(&self, schema: &Schema) -> Result<(), SqlError> {
         let Parent { table, column, .. } = self;

@@ -13,7 +13,7 @@ use synod_sql::{
 };
 
 use super::moves::KEY_COLUMN;
-use super::trial;
+use super::trial::{self, WayBack};
 use crate::definition::read_schema;
 use crate::error::{JobError, Result};
 use crate::foreign_keys::read_all_keys;
@@ -158,7 +158,7 @@ impl Search<'_> {
     ) -> Result<Placement> {
         let (catalog, name, mut found) = (self.catalog, &ddl.tables[0], Placement::default());
         let entry = catalog.tables.get(name).filter(|table| table.is_distributed());
-        let (old, new) = match Box::pin(trial::preview(self.cluster, ddl, variables)).await {
+        let (old, new) = match Box::pin(trial::preview(self.cluster, ddl, variables, None)).await {
             Ok([old, Some(new)]) => (old, new),
             Err(error) if entry.is_none() => return Err(error),
             Err(JobError::Permanent(error))
@@ -240,9 +240,6 @@ impl Search<'_> {
             catalog.add_followers(&mut changed);
             found.after = catalog.moves_back(&found.before);
             found.after.extend(changed);
-            if !self.can_move_back(ddl, &keys, &found.after) {
-                self.check_stays_split(&keys, &found.before, &Moves::new())?;
-            }
         }
         if !found.before.contains_key(name)
             && let Some(rule) = self.without_parent(&keys, name, catalog.distribution(name), &new)
@@ -252,21 +249,34 @@ impl Search<'_> {
             found.after = self.complete(&keys, wanted, None).await?;
             found.after.retain(|name, to| found.before.get(name) != Some(to));
         }
+        // No move checks the parent's key for a table that does not exist yet.
+        let rule = found.after.get(name).or(found.before.get(name));
+        if old.is_none()
+            && let Some(parent) = rule.unwrap_or(catalog.distribution(name)).parent()
+            && let Some(Table { schema: Some(schema), .. }) = catalog.tables.get(&parent.table)
+            && let Some(obstacle) = parent.obstacle(name, schema)
+        {
+            return Err(SqlError::refused(obstacle).into());
+        }
         self.check_stays_split(&keys, &found.before, &found.after)?;
+        // Even temporary copies are refused, unless the way back passes the checks that it will meet.
+        if let Err(refusal) = self.check_stays_split(&keys, &found.before, &Moves::new()) {
+            // The keys and the other tables' rules have the old names, so they would prove nothing.
+            if changes_names(ddl) {
+                return Err(refusal);
+            }
+            let way_back = Some(WayBack::new(&found, catalog.clone(), keys));
+            match Box::pin(trial::preview(self.cluster, ddl, variables, way_back)).await {
+                Err(JobError::Permanent(obstacle)) => {
+                    return Err(JobError::permanent(format_args!(
+                        "{refusal}. Temporary copies could not be split again after it: {}",
+                        obstacle.message
+                    )));
+                }
+                result => drop(result?),
+            }
+        }
         Ok(found)
-    }
-
-    /// Whether the tables can get the rules in `after` once the statement has run. The keys and the other
-    /// tables' rules have the old names, so they prove nothing for a statement that renames.
-    fn can_move_back(&self, ddl: &Ddl, keys: &[ForeignKey], after: &Moves) -> bool {
-        let target = |name: &str| after.get(name).unwrap_or(self.catalog.distribution(name));
-        let is_broken = |key: &ForeignKey| {
-            (after.contains_key(&key.child) || after.contains_key(&key.parent))
-                && key.obstacle(target(&key.child), target(&key.parent)).is_some()
-        };
-        let renames_column =
-            ddl.columns.iter().any(|(old, new)| new.as_ref().is_some_and(|new| new != old));
-        ddl.renames.is_empty() && !renames_column && !keys.iter().any(is_broken)
     }
 
     /// What replaces the rule of a follower that has no foreign key, so that its rows need not have parents.
@@ -384,6 +394,12 @@ impl Search<'_> {
         }
         Ok(count)
     }
+}
+
+/// Whether it renames the table or a column.
+fn changes_names(ddl: &Ddl) -> bool {
+    !ddl.renames.is_empty()
+        || ddl.columns.iter().any(|(old, new)| new.as_ref().is_some_and(|new| new != old))
 }
 
 /// The rule for the changed table, by the same shard key.

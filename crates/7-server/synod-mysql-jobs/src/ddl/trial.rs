@@ -9,11 +9,13 @@ use std::sync::Arc;
 use synod_mysql_shards::{Cluster, Variables};
 use synod_mysql_wire::{SqlError, code};
 use synod_sql::{
-    Ddl, Distribution, ForeignKey, Safeguards, Schema, ShardId, quote_name, quote_text,
+    Catalog, Ddl, Distribution, ForeignKey, Moves, Safeguards, Schema, ShardId, quote_name,
+    quote_text,
 };
 
 use super::difference::Difference;
-use super::placement::with_old_names;
+use super::moves::KEY_COLUMN;
+use super::placement::{Placement, with_old_names};
 use super::{SchemaChange, direct, row_checks};
 use crate::definition::{Definition, read_schema, read_schema_in};
 use crate::error::{JobError, Result};
@@ -21,6 +23,7 @@ use crate::jobs::require_upgrade;
 use crate::limits::DDL_QUEUE_TIMEOUT;
 use crate::link::{Area, Link, Links, OWN_STATEMENT, Role, qualified};
 use crate::programs::check_programs;
+use crate::reshard::{Reshard, enter};
 use crate::runner::Runner;
 
 /// Notes in `change` what the statement needs, or refuses it. `None` unless it alters a table.
@@ -135,13 +138,14 @@ fn key_to_check(ddl: &Ddl, old: &Schema, key: &ForeignKey) -> Option<ForeignKey>
 }
 
 /// The table before and after the statement, from a trial outside of a job. All such trials on a server take
-/// turns in one database, so each removes what a dead node has left.
+/// turns in one database, so each removes what a dead node has left. Fails if `way_back` would be refused.
 pub async fn preview(
     cluster: &Cluster,
     ddl: &Ddl,
     variables: &Arc<Variables>,
+    way_back: Option<WayBack<'_>>,
 ) -> Result<[Option<Schema>; 2]> {
-    let (Some(sql), [_]) = (&ddl.trial, &ddl.tables[..]) else { return Ok([None, None]) };
+    let (Some(sql), [name]) = (&ddl.trial, &ddl.tables[..]) else { return Ok([None, None]) };
     let mut client = Link::open(cluster, ShardId::PRIMARY, Role::Client).await?;
     client.connection.set_variables(variables).await?;
     let mut link = Link::open(cluster, ShardId::PRIMARY, Role::Writer).await?;
@@ -155,8 +159,50 @@ pub async fn preview(
     let trial = Trial::new(&mut link, ddl, sql).await?;
     let collation = link.connection.query_row("SELECT @@collation_database").await?.text(0);
     let result = trial.run(&mut link, &mut client, &collation, false).await;
+    let checked = match (&result, way_back) {
+        (Ok(Some((new, _))), Some(way_back)) => {
+            Box::pin(way_back.check(cluster, &mut link, name, new)).await
+        }
+        _ => Ok(()),
+    };
     link.drop_area(Area::New).await?;
+    checked?;
     Ok([trial.old, result?.map(|(schema, _)| schema)])
+}
+
+/// The moves that follow a statement, with the rules and the foreign keys that they will meet.
+pub struct WayBack<'a> {
+    moves: &'a Moves,
+    catalog: Catalog,
+    keys: Vec<ForeignKey>,
+}
+
+impl<'a> WayBack<'a> {
+    pub fn new(placement: &'a Placement, mut catalog: Catalog, keys: Vec<ForeignKey>) -> Self {
+        let mut moved = Vec::from_iter(placement.before.clone());
+        catalog.add_followers(&mut moved);
+        for (name, rule) in moved {
+            enter(&mut catalog, &name).distribution = rule;
+        }
+        WayBack { moves: &placement.after, catalog, keys }
+    }
+
+    /// Runs the checks of a resharding on the trial's table, which has the definition `new`.
+    async fn check(
+        self,
+        cluster: &Cluster,
+        link: &mut Link,
+        name: &str,
+        new: &Schema,
+    ) -> Result<()> {
+        if !new.unique_keys.iter().any(|key| key.name == "PRIMARY") {
+            // The move would add this key too.
+            let table = link.table_in(Some(Area::New), name);
+            let column = "BIGINT AUTO_INCREMENT PRIMARY KEY INVISIBLE";
+            link.execute(format!("ALTER TABLE {table} ADD {KEY_COLUMN} {column}")).await?;
+        }
+        Reshard::check_ahead(cluster, self.moves, &self.catalog, self.keys, name, link).await
+    }
 }
 
 struct Trial<'a> {

@@ -2,15 +2,18 @@
 
 use synod_base::FormatVersion;
 use synod_mysql_shards::Cluster;
-use synod_sql::{ColumnSchema, Distribution, Schema, ShardId, quote_name, quote_text};
+use synod_sql::{
+    Catalog, ColumnSchema, Distribution, ForeignKey, Moves, Schema, ShardId, quote_name, quote_text,
+};
 
 use super::record::Move;
 use super::{Layout, Reshard, relations, triggers, watch};
 use crate::binlog::binlog_status;
-use crate::definition::{is_table, read_schema};
+use crate::definition::{is_table, read_schema, read_schema_in};
 use crate::error::{JobError, Result};
+use crate::foreign_keys::read_all_keys;
 use crate::jobs::{has_format_5, require_upgrade};
-use crate::link::{Link, Role};
+use crate::link::{Area, Link, Role, qualified};
 use crate::programs::with_current_programs;
 
 /// Fills in what the tables are like now, leaves out those that need not move, and checks the others.
@@ -23,15 +26,68 @@ pub async fn plan(cluster: &Cluster, record: &mut Reshard) -> Result<()> {
 pub async fn obstacles(cluster: &Cluster, record: &mut Reshard) -> Result<Vec<String>> {
     let catalog = cluster.store.catalog();
     let mut primary = Link::open(cluster, ShardId::PRIMARY, Role::Reader).await?;
+    read_tables(record, &catalog, &mut primary).await?;
+    let keys = read_all_keys(&mut primary).await?;
+    let mut obstacles =
+        Box::pin(check_rules(cluster, record, &catalog, keys, &mut primary)).await?;
+    record.rows_total = 0;
+    for shard in record.shards() {
+        let mut link = Link::open(cluster, shard, Role::Reader).await?;
+        record.rows_total += check_shard(&mut link, record, &mut obstacles).await?;
+    }
+    Ok(obstacles)
+}
+
+impl Reshard {
+    /// Fails if [`plan`] would refuse `moves` after a schema change. `catalog` and `keys` describe that time,
+    /// and the table `changed` has an empty copy with its new definition in [`Area::New`].
+    pub async fn check_ahead(
+        cluster: &Cluster,
+        moves: &Moves,
+        catalog: &Catalog,
+        keys: Vec<ForeignKey>,
+        changed: &str,
+        primary: &mut Link,
+    ) -> Result<()> {
+        let moves = Vec::from_iter(moves.clone().into_iter().map(|(name, to)| Move::new(name, to)));
+        let (mut record, area) = (Reshard { moves, ..Reshard::default() }, primary.area(Area::New));
+        read_tables(&mut record, catalog, primary).await?;
+        if let Some(table) = record.moves.iter_mut().find(|table| table.name == changed) {
+            table.schema = read_schema_in(area.clone(), primary, changed).await?;
+        }
+        let obstacles = Box::pin(check_rules(cluster, &mut record, catalog, keys, primary)).await?;
+        require(obstacles.is_empty(), obstacles.join(". Also, "))?;
+        // The other tables keep their definitions, which the moves before the change have to pass.
+        if let Some(table @ Move { schema: Some(schema), .. }) = record.find(changed) {
+            check_definition(primary, &area, table, schema).await?;
+            triggers::try_on_shadow(primary, table).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Fills in the tables' rules and definitions, and leaves out those that need not move.
+async fn read_tables(record: &mut Reshard, catalog: &Catalog, primary: &mut Link) -> Result<()> {
     for table in &mut record.moves {
         let entry = catalog.tables.get(&table.name);
         table.from = entry.map_or(Distribution::Unsharded, |entry| entry.distribution.clone());
         if table.alteration.is_none() {
-            table.schema = read_schema(&mut primary, &table.name).await?;
+            table.schema = read_schema(primary, &table.name).await?;
         }
     }
     record.moves.retain(|table| table.from != table.to || table.alteration.is_some());
-    let mut obstacles = relations::complete(record, &catalog, &mut primary).await?;
+    Ok(())
+}
+
+/// Completes the record, and returns what the keys, the programs and the format have against the new rules.
+async fn check_rules(
+    cluster: &Cluster,
+    record: &mut Reshard,
+    catalog: &Catalog,
+    keys: Vec<ForeignKey>,
+    primary: &mut Link,
+) -> Result<Vec<String>> {
+    let mut obstacles = relations::complete(record, catalog, keys, primary).await?;
     if obstacles.is_empty() {
         obstacles.extend(watch::watches(record).err());
     }
@@ -57,21 +113,16 @@ pub async fn obstacles(cluster: &Cluster, record: &mut Reshard) -> Result<Vec<St
             .extend(require_upgrade(cluster, "foreign keys").err().map(|error| error.to_string()));
     }
     for table in &mut record.moves {
-        table.triggers = triggers::read(&mut primary, &table.name, &catalog).await?;
+        table.triggers = triggers::read(primary, &table.name, catalog).await?;
     }
     if record.moves.iter().any(|table| table.to != Distribution::Unsharded) {
-        let programs = with_current_programs(cluster, &mut primary, &catalog).await?;
+        let programs = with_current_programs(cluster, primary, catalog).await?;
         for Move { name, to, schema, .. } in &record.moves {
             let reasons = programs.program_obstacles(name, to, schema.as_ref());
             obstacles.extend(
                 reasons.iter().map(|reason| format!("cannot distribute `{name}`: {reason}")),
             );
         }
-    }
-    record.rows_total = 0;
-    for shard in record.shards() {
-        let mut link = Link::open(cluster, shard, Role::Reader).await?;
-        record.rows_total += check_shard(&mut link, record, &mut obstacles).await?;
     }
     Ok(obstacles)
 }
@@ -170,7 +221,29 @@ async fn check_table(link: &mut Link, table: &Move) -> Result<u64> {
     };
     require(found.as_ref() == expected, format!("its definition on {shard} is different"))?;
 
-    let this = is_table(&link.database, &table.name);
+    let database = link.database.clone();
+    let estimate = check_definition(link, &database, table, schema).await?;
+    triggers::check(link, table).await?;
+    if !table.from.shards().contains(&link.shard) {
+        let any_row = format!("SELECT 1 FROM {} LIMIT 1", quote_name(&table.name));
+        let is_empty = link.number(any_row).await? == 0;
+        require(is_empty, format!("{shard} has rows that were not written through Synod"))?;
+    }
+    if !table.sources().contains(&link.shard) {
+        return Ok(0);
+    }
+    check_binlog(link).await?;
+    Ok(estimate)
+}
+
+/// Checks the table of this name in `database`, and returns an estimate of its rows.
+async fn check_definition(
+    link: &mut Link,
+    database: &str,
+    table: &Move,
+    schema: &Schema,
+) -> Result<u64> {
+    let this = is_table(database, &table.name);
     let options = format!(
         "SELECT TABLE_ROWS FROM information_schema.TABLES \
          WHERE {this} AND TABLE_TYPE = 'BASE TABLE' AND ENGINE = 'InnoDB'"
@@ -185,30 +258,21 @@ async fn check_table(link: &mut Link, table: &Move) -> Result<u64> {
     );
     require(link.number(directions).await? <= 1, "its primary key mixes ASC and DESC")?;
     for column in &schema.columns {
-        check_printable(link, &table.name, column).await?;
+        check_printable(link, &qualified(database, &table.name), column).await?;
     }
-    triggers::check(link, table).await?;
-    if !table.from.shards().contains(&link.shard) {
-        let any_row = format!("SELECT 1 FROM {} LIMIT 1", quote_name(&table.name));
-        let is_empty = link.number(any_row).await? == 0;
-        require(is_empty, format!("{shard} has rows that were not written through Synod"))?;
-    }
-    if !table.sources().contains(&link.shard) {
-        return Ok(0);
-    }
-    check_binlog(link).await?;
     Ok(estimate.number(0).unwrap_or(0))
 }
 
 /// Shadow tables are made from `SHOW CREATE TABLE`, which prints `?` for characters above U+FFFF.
-async fn check_printable(link: &mut Link, table: &str, column: &ColumnSchema) -> Result<()> {
+async fn check_printable(link: &mut Link, quoted_table: &str, column: &ColumnSchema) -> Result<()> {
     let is_suspect = column.column_type.contains('?')
         || link.is_mariadb() && column.default.as_ref().is_some_and(|text| text.contains('?'));
     if !is_suspect || column.collation.is_none() {
         return Ok(());
     }
-    let (name, table) = (quote_name(&column.name), quote_name(table));
-    let create = format!("CREATE TEMPORARY TABLE _synod_probe SELECT {name} FROM {table} LIMIT 0");
+    let name = quote_name(&column.name);
+    let create =
+        format!("CREATE TEMPORARY TABLE _synod_probe SELECT {name} FROM {quoted_table} LIMIT 0");
     link.execute(create).await?;
     // The default, all members of a SET, and each label of an ENUM.
     let labels = (1..=column.column_type.split(',').count()).map(|label| format!(", ({label})"));

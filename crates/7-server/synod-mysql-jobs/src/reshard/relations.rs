@@ -14,13 +14,13 @@ use crate::definition::{Definition, read_schema};
 use crate::foreign_keys::{read_all_keys, read_keys_of};
 use crate::link::{Area, Link, qualified};
 
-/// Adds the parents and the related tables. Returns why keys could not be kept.
+/// Adds the parents and the related tables. Returns why keys could not be kept. `all` has every foreign key.
 pub async fn complete(
     record: &mut Reshard,
     catalog: &Catalog,
+    all: Vec<ForeignKey>,
     primary: &mut Link,
 ) -> Result<Vec<String>, SqlError> {
-    let all = read_all_keys(primary).await?;
     let is_local = |key: &ForeignKey| !key.child.contains('.') && !key.parent.contains('.');
     let local: Vec<&ForeignKey> = all.iter().filter(|key| is_local(key)).collect();
     while let Some(ForeignKey { parent, .. }) = local
@@ -68,15 +68,16 @@ pub async fn complete(
         let (own, table) = (record.find(name), record.find(&parent.table));
         let schema = table
             .map_or_else(|| catalog.tables.get(&parent.table)?.schema.as_ref(), Move::new_schema);
-        let (table, column) = (&parent.table, &parent.column);
-        if own.is_none() && record.find(table).is_none() {
+        let exists = own
+            .map_or_else(|| catalog.tables[name].schema.is_some(), |moved| moved.schema.is_some());
+        let table = &parent.table;
+        // A rule without a table must not hold up its parent. It is checked when a table takes it.
+        if !exists || own.is_none() && record.find(table).is_none() {
             continue;
         } else if !parent.rule.is_same(target(table)) {
             obstacles.push(format!("`{name}` follows `{table}`, and must move with it"));
-        } else if schema.is_some_and(|schema| !parent.is_unique_in(schema)) {
-            obstacles.push(format!(
-                "`{name}` cannot follow `{table}`, because `{column}` is no unique key there"
-            ));
+        } else {
+            obstacles.extend(schema.and_then(|schema| parent.obstacle(name, schema)));
         }
     }
     Ok(obstacles)

@@ -6,7 +6,7 @@ use synod_mysql_wire::code;
 
 use super::script::Pair;
 use crate::sql_resharding::jobs::{assert_cleaned_up, hold, wait_for_blocked, wait_for_job};
-use crate::sql_support::Deployment;
+use crate::sql_support::{Deployment, is_mysql};
 
 #[test]
 fn migrations_have_the_effect_that_they_have_on_one_server() {
@@ -111,6 +111,58 @@ fn a_large_table_stays_split_until_an_operator_decides() {
     assert!(error.message.contains("`synod sql copy t`"), "{error}");
     assert_eq!(client.rows("SHOW COLUMNS FROM t").len(), 1);
 }
+
+const CARTS: &str = "
+CREATE TABLE carts (id INT PRIMARY KEY, user INT, code INT UNIQUE, UNIQUE (id))
+$ shard carts --by user%2
+CREATE TABLE entries (id INT PRIMARY KEY, cart INT, FOREIGN KEY (cart) REFERENCES carts (id))
+INSERT INTO carts VALUES (1, 1, 1), (2, 100, 2)
+INSERT INTO entries VALUES (1, 1), (2, 2)";
+
+#[test]
+fn a_change_that_needs_copies_is_refused_if_they_could_not_be_split_again() {
+    let Some(deployment) = Deployment::start(1, 1, 2) else { return };
+    let mut pair = Pair::new(&deployment);
+    pair.run(&deployment, CARTS);
+    pair.run(&deployment, "SET NAMES utf8mb4");
+    let mut clauses =
+        vec!["DROP PRIMARY KEY, ADD PRIMARY KEY (id, user DESC) => mixes ASC and DESC"];
+    if !is_mysql() {
+        clauses.push("ADD note TEXT COMPRESSED => is not supported");
+        clauses.push("ADD mood VARCHAR(4) CHARACTER SET utf8mb4 DEFAULT '👍' => above U+FFFF");
+    }
+    for clause in clauses {
+        pair.run(&deployment, &format!("ALTER TABLE carts MODIFY user VARCHAR(36), {clause}"));
+        pair.run(&deployment, "? carts: user % 2, entries: cart follows carts");
+    }
+    pair.run(&deployment, "ALTER TABLE carts MODIFY user VARCHAR(36), ADD note TEXT");
+    pair.run(&deployment, "? carts: hash(user) % 2, entries: cart follows carts");
+    pair.compare_tables();
+    assert_cleaned_up(&deployment);
+}
+
+#[test]
+fn the_rule_of_a_dropped_follower_does_not_hold_up_its_parent() {
+    let Some(deployment) = Deployment::start(1, 1, 2) else { return };
+    let mut pair = Pair::new(&deployment);
+    pair.run(&deployment, CARTS);
+    pair.run(&deployment, DROPPED_FOLLOWER);
+    pair.compare_tables();
+}
+
+const DROPPED_FOLLOWER: &str = "
+CREATE TABLE coupons (id INT PRIMARY KEY, code INT, FOREIGN KEY (code) REFERENCES carts (code))
+DROP TABLE coupons
+ALTER TABLE carts DROP INDEX code, ADD INDEX not_unique (code)
+ALTER TABLE carts MODIFY user VARCHAR(2) => 1406
+? carts: user % 2, entries: cart follows carts
+ALTER TABLE carts MODIFY user VARCHAR(36)
+? carts: hash(user) % 2, entries: cart follows carts
+$ shard carts --by id%2
+CREATE TABLE coupons (id INT PRIMARY KEY, code INT,
+  FOREIGN KEY (code) REFERENCES carts (code)) => `code` is no unique key there
+CREATE TABLE coupons (id INT PRIMARY KEY, code INT)
+? carts: id % 2, entries: cart % 2, coupons: hash(code) % 2";
 
 #[test]
 fn a_database_is_dropped_and_created_again_and_keeps_its_rules() {
