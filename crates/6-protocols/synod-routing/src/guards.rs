@@ -7,10 +7,11 @@ use hyper::Method;
 use hyper::http::request::Parts;
 
 use crate::actions::ForwardAuth;
+use crate::headers::{is_method_override, values_of_all_spellings};
 use crate::route::Route;
 use crate::table::{
-    Listener, RouteTable, lenient_path, matches_host, matches_method, matches_path, matches_source,
-    normalize_path,
+    Listener, RouteTable, has_value, lenient_path, matches_address, matches_host, matches_method,
+    matches_path, normalize_path,
 };
 
 impl RouteTable {
@@ -34,7 +35,9 @@ impl RouteTable {
         };
         let other_guards = |end: usize| {
             self.candidates_before(host, end).filter(move |at| {
-                is_other_guard(*at) && matches_source(&routes[*at], listener, host, request)
+                is_other_guard(*at)
+                    && matches_address(&routes[*at], listener, host)
+                    && resembles_headers(&routes[*at], request)
             })
         };
         let resembles_before = |end: usize, path: &str, method: &str| {
@@ -142,6 +145,13 @@ fn resembles(route: &Route, path: &str, method: &str) -> bool {
         })
 }
 
+/// Whether the request meets the route's conditions on headers, with their names in any spelling.
+fn resembles_headers(route: &Route, request: &Parts) -> bool {
+    let mut conditions = route.headers.iter();
+    conditions
+        .all(|(name, wanted)| has_value(values_of_all_spellings(&request.headers, name), wanted))
+}
+
 /// What a service reads behind proxies that forward the decoded path: after each, it ends at `?` or `#` and
 /// is decoded again. `None` if it could be any path.
 fn forwarded_paths(path: &str) -> Option<Vec<String>> {
@@ -183,9 +193,7 @@ fn other_methods(request: &Parts) -> BTreeSet<String> {
         methods.insert(own.to_ascii_uppercase());
     }
     for (name, value) in &request.headers {
-        // CGI gives `_` and `-` the same name.
-        let name = name.as_str().bytes().map(|byte| if byte == b'_' { b'-' } else { byte });
-        if METHOD_HEADERS.iter().any(|known| known.bytes().eq(name.clone())) {
+        if is_method_override(name) {
             let first = value.as_bytes().split(|byte| *byte == b',').next().unwrap_or_default();
             let method = Method::from_bytes(first.trim_ascii()).ok();
             methods.extend(method.map(|method| method.as_str().to_ascii_uppercase()));
@@ -196,4 +204,3 @@ fn other_methods(request: &Parts) -> BTreeSet<String> {
 
 const MAX_DECODINGS: usize = 4;
 const MAX_OTHER_METHODS: usize = 2;
-const METHOD_HEADERS: [&str; 3] = ["x-http-method-override", "x-http-method", "x-method-override"];

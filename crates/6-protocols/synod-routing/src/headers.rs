@@ -192,37 +192,55 @@ pub(crate) fn is_hop_by_hop(name: &HeaderName) -> bool {
         || is_caller(name)
 }
 
-/// `Synod-Caller`, which only the last mesh proxy sets, with any separator that a server may read as `-`.
+/// `Synod-Caller`, which only the last mesh proxy sets, in any spelling.
 fn is_caller(name: &HeaderName) -> bool {
-    let name = name.as_str();
-    name.len() == "synod-caller".len() && name.starts_with("synod") && name.ends_with("caller")
+    is_same_name(name.as_str(), "synod-caller")
+}
+
+/// Whether a service may take two lowercase names for the same header. CGI and WSGI servers read `_` as `-`,
+/// PHP also reads `.` that way, and some servers do so with all punctuation.
+pub(crate) fn is_same_name(one: &str, other: &str) -> bool {
+    let fold = |byte: u8| if byte.is_ascii_alphanumeric() { byte } else { b'-' };
+    one.len() == other.len() && one.bytes().map(fold).eq(other.bytes().map(fold))
+}
+
+/// The values of a header in all its spellings. `name` is in lowercase.
+pub(crate) fn values_of_all_spellings<'a>(
+    headers: &'a HeaderMap,
+    name: &'a str,
+) -> impl Iterator<Item = &'a HeaderValue> {
+    let found = headers.iter().filter(move |(sent, _)| is_same_name(sent.as_str(), name));
+    found.map(|(_, value)| value)
+}
+
+/// Whether some services take the request's method from this header.
+pub(crate) fn is_method_override(name: &HeaderName) -> bool {
+    METHOD_HEADERS.iter().any(|known| is_same_name(name.as_str(), known))
 }
 
 /// Removes a header, and those that a CGI or PHP application would take for it.
 pub fn remove_all_spellings(headers: &mut HeaderMap, name: &HeaderName) {
-    let fold = |byte: u8| if byte.is_ascii_alphanumeric() { byte } else { b'-' };
-    remove_if(headers, |other| {
-        other.as_str().bytes().map(fold).eq(name.as_str().bytes().map(fold))
-    });
+    remove_if(headers, |other| is_same_name(other.as_str(), name.as_str()));
 }
 
-/// Removes the fields that the gateway controls from a request's trailers. Some servers merge trailers into
-/// the headers.
+/// Removes the fields that the gateway controls, and those that override the method, from a request's
+/// trailers. Some servers merge trailers into the headers.
 pub fn sanitize_trailers(trailers: &mut HeaderMap) {
     remove_hop_by_hop(trailers);
     remove_if(trailers, |name| {
-        matches!(*name, HOST | CONTENT_LENGTH) || name == X_REQUEST_ID || is_forwarding_header(name)
+        matches!(*name, HOST | CONTENT_LENGTH)
+            || name == X_REQUEST_ID
+            || is_forwarding_header(name)
+            || is_method_override(name)
     });
 }
 
-/// CGI and WSGI servers read `_` in a name as `-`, and PHP also `.`.
+/// Whether it is `Forwarded`, `X-Real-IP` or one of `X-Forwarded-*`, in any spelling.
 fn is_forwarding_header(name: &HeaderName) -> bool {
-    let matches = |name: &str| name == "x-real-ip" || name.starts_with("x-forwarded-");
-    let text = name.as_str();
+    let (text, prefix) = (name.as_str(), "x-forwarded-");
     name == FORWARDED
-        || text.starts_with('x')
-            && (matches(text)
-                || text.contains(['_', '.']) && matches(&text.replace(['_', '.'], "-")))
+        || is_same_name(text, "x-real-ip")
+        || text.get(..prefix.len()).is_some_and(|start| is_same_name(start, prefix))
 }
 
 /// Whether a request has passed through so many gateways that it must be in a loop.
@@ -263,7 +281,10 @@ pub fn key_of(key: &RequestKey, request: &Parts, client: &HeaderValue) -> Option
         RequestKey::Client => Some(client.as_bytes()),
         // Another spelling must not get a rate limit of its own.
         RequestKey::Path => return Some(lenient_path(request.uri.path()).into()),
-        RequestKey::Header(name) => request.headers.get(name).map(HeaderValue::as_bytes),
+        RequestKey::Header(name) => {
+            let respelled = || values_of_all_spellings(&request.headers, name.as_str()).next();
+            request.headers.get(name).or_else(respelled).map(HeaderValue::as_bytes)
+        }
         RequestKey::Cookie(name) => {
             let lines = request.headers.get_all(COOKIE).into_iter();
             let mut pairs = lines.flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
@@ -318,6 +339,7 @@ fn to_value(address: IpAddr) -> HeaderValue {
 /// Identifies a request in the logs of all that handle it.
 pub const X_REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 const MAX_HOPS: usize = 8;
+const METHOD_HEADERS: [&str; 3] = ["x-http-method-override", "x-http-method", "x-method-override"];
 const X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 const X_FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 const ESCAPED_IN_PREFIX: &AsciiSet = &CONTROLS.add(b' ').add(b'%').add(b',');

@@ -6,6 +6,7 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
+use hyper::header::HeaderValue;
 use hyper::http::request::Parts;
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
@@ -121,7 +122,8 @@ impl RouteTable {
         let matches = |route: &Route| {
             matches_path(route, path)
                 && matches_method(route, method)
-                && matches_source(route, listener, host, request)
+                && matches_address(route, listener, host)
+                && matches_headers(route, request)
                 && route.path_regex.as_ref().is_none_or(|pattern| pattern.0.is_match(path))
         };
         let first = |positions: &Vec<usize>| {
@@ -167,18 +169,21 @@ impl RouteTable {
     }
 }
 
-/// All conditions but those on the path and the method.
-pub(crate) fn matches_source(
-    route: &Route,
-    listener: Listener,
-    host: &str,
-    request: &Parts,
+fn matches_headers(route: &Route, request: &Parts) -> bool {
+    route.headers.iter().all(|(name, wanted)| has_value(request.headers.get_all(name), wanted))
+}
+
+/// Whether one of a header's values meets a condition of `headers`.
+pub(crate) fn has_value<'a>(
+    values: impl IntoIterator<Item = &'a HeaderValue>,
+    wanted: &str,
 ) -> bool {
-    let has_header = |(name, wanted): (&String, &String)| {
-        request.headers.get_all(name).iter().any(|value| wanted == "*" || value == wanted)
-    };
+    values.into_iter().any(|value| wanted == "*" || value == wanted)
+}
+
+/// Whether the conditions on the host, the scheme and the port hold.
+pub(crate) fn matches_address(route: &Route, listener: Listener, host: &str) -> bool {
     matches_host(route, host)
-        && route.headers.iter().all(has_header)
         && route.scheme.is_none_or(|scheme| scheme == listener.scheme)
         && route.port.is_none_or(|port| port == listener.port)
 }

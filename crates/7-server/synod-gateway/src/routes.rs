@@ -91,7 +91,7 @@ impl LiveRoutes {
         let found = routes.table.find(listener, host, path, request);
         if routes.table.evades_guard(found, listener, host, path, request) {
             return Err(Rejection::Malformed(
-                "the path or method resembles that of a guarded route",
+                "the path, method or a header resembles that of a guarded route",
             ));
         }
         if let Some(position) = found {

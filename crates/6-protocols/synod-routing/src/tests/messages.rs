@@ -3,7 +3,7 @@
 use hyper::{HeaderMap, Request};
 
 use crate::framing::FramingScanner;
-use crate::headers::{Peer, key_of};
+use crate::headers::{Peer, key_of, sanitize_trailers};
 use crate::network::Network;
 use crate::route::RequestKey;
 use crate::websocket::FrameTracker;
@@ -76,4 +76,23 @@ fn all_spellings_of_a_path_have_one_key() {
         let request = Request::get(path).body(()).unwrap().into_parts().0;
         assert_eq!(key_of(&RequestKey::Path, &request, &"::1".parse().unwrap()).unwrap(), b"/a/b");
     }
+}
+
+#[test]
+fn all_spellings_of_a_headers_name_have_one_key() {
+    let key = RequestKey::Header("x-api-key".parse().unwrap());
+    for name in ["X-Api-Key", "X_Api_Key", "X.Api.Key"] {
+        let request = Request::get("/").header(name, "k").body(()).unwrap().into_parts().0;
+        assert_eq!(key_of(&key, &request, &"::1".parse().unwrap()).unwrap(), b"k");
+    }
+}
+
+#[test]
+fn trailers_cannot_change_the_method_or_the_client_in_any_spelling() {
+    let mut trailers = HeaderMap::new();
+    for name in ["x-http-method", "x.method.override", "x~forwarded~for", "x_real.ip", "x-sum"] {
+        trailers.insert(name, "1".parse().unwrap());
+    }
+    sanitize_trailers(&mut trailers);
+    assert_eq!(Vec::from_iter(trailers.keys()), ["x-sum"]);
 }

@@ -101,6 +101,35 @@ fn no_other_spelling_of_a_path_or_method_evades_a_guard() {
 }
 
 #[test]
+fn no_other_spelling_of_a_headers_name_evades_a_guard() {
+    let table = parse(&[
+        "methods = ['DELETE'], allow_clients = []",
+        "headers.X-Debug = '*', allow_clients = []",
+        "path = '/run', headers.X_Mode = 'admin', allow_clients = []",
+        "headers.X-Canary = 'yes'",
+        "path_prefix = '/'",
+    ])
+    .unwrap();
+    // The result is the request's route, or `None` if the request is rejected.
+    let route = |target: &str, name: &str, value: &str| {
+        let request = Request::post(target).header(name, value).body(()).unwrap().into_parts().0;
+        let path = normalize_path(target).unwrap();
+        let found = table.find(HTTP, "web", &path, &request);
+        found.filter(|_| !table.evades_guard(found, HTTP, "web", &path, &request))
+    };
+    for name in ["X.HTTP.Method.Override", "X-HTTP-Method.Override", "X~Method_Override"] {
+        assert_eq!(["DELETE", "PUT"].map(|value| route("/a", name, value)), [None, Some(4)]);
+    }
+    for name in ["X_Debug", "X.Debug"] {
+        assert_eq!(["/a", "/a%20"].map(|target| route(target, name, "1")), [None, None]);
+    }
+    assert_eq!(["admin", "guest"].map(|value| route("/run", "X-Mode", value)), [None, Some(4)]);
+    assert_eq!(route("/a", "X-Mode", "admin"), Some(4));
+    assert_eq!(["X-Debug", "XxDebug"].map(|name| route("/a", name, "1")), [Some(1), Some(4)]);
+    assert_eq!(["X-Canary", "X_Canary"].map(|name| route("/a", name, "yes")), [Some(3), Some(4)]);
+}
+
+#[test]
 fn only_a_different_guard_of_the_same_host_rejects_a_similar_request() {
     let table = parse(&[
         "host = 'a', path_prefix = '/admin', forward_auth.service = 'sso'",
