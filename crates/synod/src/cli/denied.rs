@@ -59,6 +59,7 @@ fn needed_right(matches: &ArgMatches) -> Option<String> {
         ("jobs", "list") => {
             Some("a team's name in SYNOD_JOB_TEAM, or read on the key prefix synod/jobs/".into())
         }
+        ("mesh", "status") => Some("read on the key prefix synod/mesh/".into()),
         ("services", "register") => Some(
             "readwrite on the service's keys and, for the tag gateway, write on key synod/gateway/routes"
                 .into(),
@@ -97,6 +98,7 @@ mod tests {
             ("synod tasks status", "needs the name of a queue"),
             ("synod counters get c", "needs read on key c;"),
             ("synod lock l", "needs readwrite on the key prefix l/;"),
+            ("synod mesh status", "needs read on the key prefix synod/mesh/;"),
             ("synod del a", "needs write on every key"),
             ("synod del a --prev", UNKNOWN_RIGHT),
             ("synod txn", UNKNOWN_RIGHT),

@@ -5,6 +5,7 @@ mod own_state;
 mod ports;
 mod publishing;
 mod routes;
+mod team_jobs;
 mod team_limits;
 mod team_objects;
 mod teams;

@@ -18,6 +18,7 @@ use synod_file_service::FileService;
 use synod_files::Files;
 use synod_kafka::Broker;
 use synod_net::auth::AuthSnapshot;
+use synod_protocol::outside::OutsideGate;
 use synod_protocol::{Context, Protocol, Service, Sockets};
 use synod_tables::{FileSizes, Router};
 use tokio::sync::watch;
@@ -32,6 +33,7 @@ struct Teams {
     files: Files,
     file_service: FileService,
     users: watch::Receiver<AuthSnapshot>,
+    outside: OutsideGate,
 }
 
 fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
@@ -42,6 +44,7 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
         files: context.extensions().get()?,
         file_service: context.extensions().get()?,
         users: context.users.clone(),
+        outside: context.outside(),
     });
     context.tables.set_file_sizes(Arc::<Teams>::downgrade(&teams));
     console::section(context.tables.clone()).register(context);

@@ -14,6 +14,7 @@ use synod_client::{Consistency, Kv};
 use synod_files::objects::DRAFT_PREFIX;
 use synod_files::{FileError, FileInfo, List};
 use synod_jobs::cluster::{JobId, names};
+use synod_protocol::outside::GateState;
 use synod_registry::Registry;
 use synod_routing::mesh::rules::{action, team_denial_key};
 use synod_routing::route::Route;
@@ -21,7 +22,7 @@ use synod_routing::store::RouteStore;
 use synod_routing::table::RouteTable;
 use synod_state::kv::{Change, KeyRange, KeyValue, RangeRequest};
 use synod_tables::{TEAM_PREFIX, TeamState};
-use synod_worker::{cancel_job, unfinished_jobs_using};
+use synod_worker::{JOBS_PAUSED_KEY, cancel_job, unfinished_jobs_using};
 
 use super::Teams;
 use crate::protocols::tls_keys::validity_of_identities;
@@ -231,6 +232,7 @@ impl Deletion<'_> {
 
     /// Cancels all jobs that use the team's objects. It succeeds only if there were none left.
     async fn end_jobs(&self) -> Result<(), String> {
+        self.remove_jobs_of_copy().await?;
         let jobs = self.teams.jobs(self.name).await?;
         let Some(first) = jobs.first() else { return Ok(()) };
         self.confirm().await?;
@@ -239,6 +241,24 @@ impl Deletion<'_> {
             canceled.map_err(|error| format!("cannot cancel the job {id}: {error}"))?;
         }
         Err(format!("the job {first} is canceled, but no worker has ended it yet"))
+    }
+
+    /// A restored copy has no worker that could end a job, and must leave the temporary files of its original
+    /// alone. So it deletes the jobs' records. After a promotion, the changes have no effect.
+    async fn remove_jobs_of_copy(&self) -> Result<(), String> {
+        let Teams { kv, outside, .. } = self.teams;
+        if outside.state() != GateState::Copy {
+            return Ok(());
+        }
+        let failed = |error| format!("cannot remove its jobs: {error}");
+        let (_, paused) = kv.get(JOBS_PAUSED_KEY).await.map_err(failed)?;
+        let Some(paused) = paused else { return Ok(()) };
+        for id in self.teams.jobs(self.name).await? {
+            let if_paused = self.guarded().if_created_at(JOBS_PAUSED_KEY, paused.create_revision);
+            let change = if_paused.delete_prefix(id.prefix()).delete_prefix(id.files_prefix());
+            kv.txn(change.into_txn()).await.map_err(failed)?;
+        }
+        Ok(())
     }
 
     async fn delete_stored(&self, kind: Kind) -> Result<(), String> {

@@ -270,8 +270,17 @@ impl<K: Kv> Place<'_, K> {
     }
 
     pub(super) fn range(&self, request: RangeRequest) -> Result<Vec<KeyValue>, JobError> {
+        let is_about_claims = request.range.key.starts_with(RESERVED);
         let found = self.runtime.block_on(read(&self.kv, request));
-        found.map(|(_, found)| found.kvs).map_err(|error| job_error(self.output, &error))
+        found.map(|(_, found)| found.kvs).map_err(|error| match &error {
+            ClientError::Status { code, .. } if is_about_claims && code == "PermissionDenied" => {
+                self.failed(format!(
+                    "cannot claim the output: {error}; this needs readwrite on the key prefix \
+                     synod/output, and a user without that must run the job on the cluster"
+                ))
+            }
+            _ => job_error(self.output, &error),
+        })
     }
 
     /// The first keys under the prefix.
