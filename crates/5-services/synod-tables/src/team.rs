@@ -7,7 +7,7 @@ use synod_base::wire;
 
 use crate::error::TableError;
 use crate::router::records::Records;
-use crate::table::{QUEUE_PREFIX, TOPIC_PREFIX, original_name};
+use crate::table::{QUEUE_PREFIX, TOPIC_PREFIX, Table, original_name};
 
 /// Followed by the name of a team.
 pub const TEAM_PREFIX: &str = teams::RECORD_PREFIX;
@@ -49,6 +49,11 @@ impl Records {
         owner_of_table(table).filter(|team| self.teams.contains_key(*team))
     }
 
+    /// Whether a table uses up its team's limits. A replaced one does, because it is never purged early.
+    pub fn is_counted(&self, table: &Table) -> bool {
+        !table.is_deleted() || self.replaced.contains(&table.id())
+    }
+
     /// Fails if these records give a team more partitions than `old` does, and it may not have them.
     pub fn check_teams(&self, old: &Records) -> Result<(), TableError> {
         let before = old.partitions_by_owner();
@@ -62,7 +67,8 @@ impl Records {
                     if total > *max_partitions as usize {
                         return Err(TableError::QuotaExceeded(format!(
                             "team {name} would exceed its limit of {max_partitions} partitions, of which it \
-                             has {}: delete a table or topic, or raise the limit with `synod teams alter`",
+                             has {}: delete a table or topic, purge one that `--replace` has deleted, or raise \
+                             the limit with `synod teams alter`",
                             total - added
                         )));
                     }
@@ -76,10 +82,9 @@ impl Records {
         Ok(())
     }
 
-    /// Deleted tables do not count.
     fn partitions_by_owner(&self) -> BTreeMap<&str, usize> {
         let mut counts = BTreeMap::new();
-        for table in self.catalog.tables.iter().filter(|table| !table.is_deleted()) {
+        for table in self.catalog.tables.iter().filter(|table| self.is_counted(table)) {
             if let Some(owner) = owner_of_table(&table.name) {
                 *counts.entry(owner).or_default() += table.all_partitions().count();
             }

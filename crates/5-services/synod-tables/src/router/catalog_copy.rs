@@ -162,8 +162,8 @@ impl CatalogCopy {
         let (tables, mut others) = (Vec::from_iter(tables.cloned()), self.load.clone());
         tables.iter().flat_map(Table::all_partitions).for_each(|one| others.count(&one.nodes, -1));
         let owners = BTreeSet::from_iter(names.iter().filter_map(|name| owner_of_table(name)));
-        let mut other_partitions = entries(&self.partitions, &owners);
-        for table in tables.iter().filter(|table| !table.is_deleted()) {
+        let mut other_partitions = self.counted_partitions(&owners);
+        for table in tables.iter().filter(|table| all.is_counted(table)) {
             if let Some(count) =
                 owner_of_table(&table.name).and_then(|team| other_partitions.get_mut(team))
             {
@@ -188,6 +188,23 @@ impl CatalogCopy {
             others,
             other_partitions,
         }
+    }
+
+    /// The partitions that count towards the limits of these owners.
+    fn counted_partitions(&self, owners: &BTreeSet<&str>) -> BTreeMap<String, usize> {
+        let (all, mut counts) = (&self.records, entries(&self.partitions, owners));
+        if all.replaced.is_empty() || owners.is_empty() {
+            return counts;
+        }
+        for (_, name) in &self.deleted {
+            if let Some(owner) = owner_of_table(name).filter(|owner| owners.contains(owner))
+                && let Ok(table) = all.catalog.table(name)
+                && all.is_counted(table)
+            {
+                *counts.entry(owner.into()).or_default() += table.all_partitions().count();
+            }
+        }
+        counts
     }
 
     /// See [`Records::over_limits`].

@@ -17,7 +17,7 @@ use super::Router;
 use super::quotas::{MAX_AGE, table_size};
 use crate::error::TableError;
 use crate::quota::QuotaTarget;
-use crate::table::{Scheme, Table, original_name};
+use crate::table::{Scheme, TOPIC_PREFIX, Table, original_name};
 use crate::team::{Team, owner_of_table};
 
 /// Knows the sizes of files, which are in tables that all teams share.
@@ -96,13 +96,16 @@ impl TeamUsage {
 }
 
 impl TeamReport {
-    /// The deleted tables that do not fit into its limits beside those that were deleted later.
+    /// The deleted tables that do not fit into its limits beside those that were deleted later. The newest
+    /// always fits. The bytes of the largest do not count, because writes can take a team past its quota.
     fn surplus(&self) -> impl Iterator<Item = DeletionMark> {
-        let (mut partitions, mut bytes) = (0, 0);
-        self.deleted.iter().filter_map(move |&(mark, own_partitions, own_bytes)| {
-            let fits = self.allows(partitions + own_partitions, bytes, own_bytes);
+        let (mut partitions, mut bytes, mut largest) = (0, 0, 0);
+        self.deleted.iter().filter_map(move |&(mark, table_partitions, table_bytes)| {
+            let (is_newest, added_bytes) = (partitions == 0, table_bytes.min(largest));
+            let fits = is_newest || self.allows(partitions + table_partitions, bytes, added_bytes);
             if fits {
-                (partitions, bytes) = (partitions + own_partitions, bytes + own_bytes);
+                (partitions, bytes) = (partitions + table_partitions, bytes + added_bytes);
+                largest = largest.max(table_bytes);
             }
             (!fits).then_some(mark)
         })
@@ -140,9 +143,7 @@ impl Router {
                 };
                 teams.insert(name.clone(), report);
             }
-            let counts =
-                |table: &&Table| !table.is_deleted() || records.replaced.contains(&table.id());
-            let live = records.catalog.tables.iter().filter(counts);
+            let live = records.catalog.tables.iter().filter(|table| records.is_counted(table));
             let deleted = records
                 .expendable()
                 .into_iter()
@@ -191,10 +192,11 @@ impl Router {
             Some(&(_, partitions, bytes))
                 if !team.allows(team.usage.partitions + partitions, team.usage.bytes(), bytes) =>
             {
+                let name = table.original_name();
                 Err(TableError::QuotaExceeded(format!(
                     "{} does not fit into the limits of team {owner}: delete other data, purge the tables \
                      that an undelete has replaced, or raise the limits with `synod teams alter`",
-                    table.original_name()
+                    name.strip_prefix(TOPIC_PREFIX).unwrap_or(name)
                 )))
             }
             _ => Ok(()),
@@ -267,11 +269,28 @@ mod tests {
                 };
                 Vec::from_iter(report.surplus().map(|mark| mark.number))
             };
-            assert_eq!(surplus(6, Some(70)), [0; 0]);
+            assert_eq!(surplus(6, Some(20)), [0; 0]);
             assert_eq!(surplus(5, None), [1]);
             assert_eq!(surplus(4, None), [2]);
-            assert_eq!(surplus(6, Some(49)), [3]);
-            assert_eq!(surplus(6, Some(9)), [3, 2, 1]);
+            assert_eq!(surplus(0, None), [2, 1]);
+            assert_eq!(surplus(6, Some(19)), [1]);
+            assert_eq!(surplus(6, Some(9)), [2, 1]);
+        }
+    }
+
+    #[test]
+    fn tables_that_were_written_past_the_quota_are_kept_in_any_order_of_deletion() {
+        let mark = |number| DeletionMark { number, is_deleted: true };
+        for sizes in [vec![103], vec![103, 1], vec![1, 103], vec![52, 51], vec![1, 101, 1]] {
+            let deleted = (1..4).rev().zip(&sizes).map(|(number, bytes)| (mark(number), 1, *bytes));
+            let report = TeamReport {
+                name: "shop".into(),
+                team: Team { id: 1, max_partitions: 3, state: TeamState::Active },
+                quota_bytes: Some(100),
+                usage: TeamUsage::default(),
+                deleted: deleted.collect(),
+            };
+            assert_eq!(report.surplus().count(), 0, "{sizes:?}");
         }
     }
 }

@@ -225,8 +225,14 @@ async fn prepare_buckets(
             } else if current.as_ref().and_then(|current| current.get(key)) != Some(value) {
                 let known = SETTINGS.iter().find(|(known, _)| known == key);
                 let what = known.map_or(key.as_str(), |(_, what)| what);
+                let why = match current {
+                    Some(_) => "an existing bucket keeps its settings",
+                    None if source == target => "another of its settings disabled that one",
+                    None => "the files get other paths",
+                };
                 eprintln!(
-                    "synod: warning: bucket {name} does not get the {what} that {} has in the backup",
+                    "synod: warning: bucket {name} does not get the {what} that {} has in the backup, \
+                     because {why}",
                     bucket.name
                 );
             }

@@ -76,16 +76,20 @@ fn one_quota_covers_every_kind_of_data_and_its_usage_is_shown() {
         teams.assert_refused("shop", line, "root role");
     }
 
-    // A deletion frees the room at once, and the deleted table is kept until it alone exceeds the quota.
+    // A deletion frees the room at once, and the deleted table is kept until a later one displaces it.
     teams.run("shop", "tables delete shop--t").unwrap();
     for one in [WRITES[5], WRITES[3]] {
         wait_for("room", TIMEOUT, || write(&teams, one, 99).then_some(()));
     }
     assert!(teams.run("shop", "tables list --deleted").unwrap().contains("shop--t"));
     teams.run("root", "teams alter shop --quota 1000").unwrap();
+    teams.run("shop", "topics delete shop--t").unwrap();
     wait_for("the purge", TIMEOUT, || {
         (!teams.run("shop", "tables list --deleted").unwrap().contains("shop--t")).then_some(())
     });
+    // The newest deletion is kept, although it exceeds the quota by itself.
+    teams.run("root", "teams alter shop --quota 1GiB").unwrap();
+    teams.run("shop", "topics undelete shop--t").unwrap();
 }
 
 #[test]
@@ -173,6 +177,14 @@ fn replaced_tables_count_until_they_are_purged() {
     }
     teams.run("shop", "tables undelete shop--b --replace").unwrap_err();
     assert_eq!(usage(&teams)["partitions"], json!(3));
+    teams.assert_refused("shop", "tables create shop--c", "limit of 3 partitions");
+    // Swapping a table with the one that it has replaced adds no partitions.
+    run("undelete shop--a --replace");
+    // The first purge removes the current table, and the second the replaced one.
+    run("delete shop--a --purge");
+    teams.assert_refused("shop", "tables create shop--c --partitions 2", "limit of 3 partitions");
+    run("delete shop--a --purge");
+    run("create shop--c --partitions 2");
 }
 
 #[test]
