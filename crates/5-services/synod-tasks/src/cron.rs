@@ -145,15 +145,8 @@ impl<K: Kv> Queue<K> {
             if found.len() == 1 && stored.as_ref() == Some(&schedule) {
                 return Ok(schedule);
             }
-            let mut change = Change::default().put(own_key.clone(), &schedule);
-            for key in &keys {
-                if key != own_key {
-                    change = change.delete(key.clone());
-                }
-                let seen = found.iter().find(|own| own.key == *key);
-                change = change.if_unchanged(key, seen.map_or(Revision(0), |own| own.mod_revision));
-            }
-            if change.commit_known(&self.kv).await? {
+            let change = Change::default().put(own_key.clone(), &schedule);
+            if superseding(change, own_key, &keys, &found).commit_known(&self.kv).await? {
                 return Ok(schedule);
             }
         }
@@ -185,6 +178,12 @@ impl<K: Kv> Queue<K> {
 }
 
 impl Schedule {
+    /// Treats this entry of a backup as a new declaration, so that it continues the runs of the stored one.
+    pub(crate) fn restored_over(self, stored: &Schedule, now: u64) -> Result<Self, TaskError> {
+        let declared = Schedule { skipped_runs: 0, previous_id: None, next_local_ms: None, ..self };
+        declared.replacing(Some(stored), now)
+    }
+
     /// Takes over the state of the stored entry, and sets the time of the next run.
     fn replacing(mut self, stored: Option<&Schedule>, now: u64) -> Result<Self, TaskError> {
         let has_next = self.advance(now)?;
@@ -221,6 +220,24 @@ impl Schedule {
 /// The keys that an entry can have. Each further one is for options that an older release does not know.
 pub(crate) fn keys_of(keys: &Keys, name: &str) -> [Bytes; 3] {
     KINDS.map(|kind| keys.one(kind, name))
+}
+
+/// Completes a change that writes an entry to `written`: it deletes the entry's other keys, and requires that
+/// all of them are still as they were found.
+pub(crate) fn superseding(
+    mut change: Change,
+    written: &Bytes,
+    keys: &[Bytes],
+    found: &[KeyValue],
+) -> Change {
+    for key in keys {
+        if key != written {
+            change = change.delete(key.clone());
+        }
+        let seen = found.iter().find(|record| record.key == *key);
+        change = change.if_unchanged(key, seen.map_or(Revision(0), |record| record.mod_revision));
+    }
+    change
 }
 
 async fn read_all<K: Kv>(kv: &K, keys: &Keys) -> Result<Vec<KeyValue>, TaskError> {

@@ -16,6 +16,7 @@ use synod_tables::{PartitionStorage, QueueStorage};
 
 use crate::claim::Running;
 use crate::completion::requeue;
+use crate::cron::{self, Schedule};
 use crate::damaged::{has_valid_id, record_in, tasks_in};
 use crate::inspection::TaskStatus;
 use crate::keys::KeyKind;
@@ -25,7 +26,7 @@ use crate::names;
 use crate::partitions::{from_queued, to_queued};
 use crate::queue::{Queue, TaskError};
 use crate::record::TaskRecord;
-use crate::txn::Change;
+use crate::txn::{Change, read_each};
 
 /// Something that a backup has of a queue.
 #[derive(Clone, Debug)]
@@ -216,16 +217,24 @@ impl<K: Kv> QueueRestore<K> {
         Ok(partitions.write(0, command).await? == Answer::Done)
     }
 
-    fn renewed(&self, task: TaskRecord) -> TaskRecord {
+    /// A worker stops an attempt whose ID and due time were canceled, so the task gets a time that was not.
+    async fn renewed(&self, mut task: TaskRecord) -> Result<TaskRecord, TaskError> {
+        loop {
+            let attempt = vec![(task.id.clone(), task.due_ms)];
+            if Box::pin(self.queue.canceled_among(attempt)).await?.is_empty() {
+                break;
+            }
+            task.due_ms = task.due_ms.wrapping_add(1);
+        }
         let instance = if task.is_named { 0 } else { self.instance };
-        TaskRecord { started_ms: 0, instance, ..task }
+        Ok(TaskRecord { started_ms: 0, instance, ..task })
     }
 
     /// Only the partition that has the current task can replace it in one step.
     async fn replace_task(&self, task: TaskRecord, is_dead: bool) -> Result<Restored, TaskError> {
         let queue = &self.queue;
         queue.check_format(std::slice::from_ref(&task)).await?;
-        let task = Box::new(to_queued(self.renewed(task)));
+        let task = Box::new(to_queued(self.renewed(task).await?));
         let partition = match Box::pin(queue.locate(&task.id, Wanted::Any)).await? {
             None | Some(Located { status: TaskStatus::Running, .. }) => {
                 return Ok(Restored::Refused(HAS_BEGUN));
@@ -249,7 +258,7 @@ impl<K: Kv> QueueRestore<K> {
         if self.ids.contains(&task.id) {
             return Ok(false);
         }
-        let (task, now) = (self.renewed(task), queue.now());
+        let (task, now) = (self.renewed(task).await?, queue.now());
         if self.is_partitioned {
             return self.import(Item::Task { task: Box::new(to_queued(task)), is_dead }).await;
         }
@@ -268,16 +277,29 @@ impl<K: Kv> QueueRestore<K> {
     async fn write_setting(&self, name: &str, value: Bytes) -> Result<Restored, TaskError> {
         let Queue { kv, keys, .. } = &self.queue;
         let Some((_, id)) = name.split_once('/') else { return self.write_limits(value).await };
-        let (key, mut change) = (keys.single(name), Change::default());
-        for other in crate::cron::keys_of(keys, id) {
-            if !self.replace {
-                change = change.if_unchanged(&other, Revision(0));
-            } else if other != key {
-                change = change.delete(other);
+        let (key, entry_keys) = (keys.single(name), cron::keys_of(keys, id));
+        let saved: Option<Schedule> =
+            record_in(&KeyValue { value: value.clone(), ..KeyValue::default() });
+        loop {
+            let found = read_each(kv, &entry_keys).await?;
+            if !self.replace && !found.is_empty() {
+                return Ok(Restored::Existed);
+            }
+            let change = match found.first().and_then(record_in::<Schedule>) {
+                None => Change::default().put_bytes(key.clone(), value.clone()),
+                Some(stored) => {
+                    let now = self.queue.now();
+                    let restored = saved.clone().map(|entry| entry.restored_over(&stored, now));
+                    let Some(Ok(schedule)) = restored else {
+                        return Ok(Restored::Refused("it is not valid, or has no time to come"));
+                    };
+                    Change::default().put(key.clone(), &schedule)
+                }
+            };
+            if cron::superseding(change, &key, &entry_keys, &found).commit_known(kv).await? {
+                return Ok(Restored::Written);
             }
         }
-        let is_written = change.put_bytes(key, value).commit_known(kv).await?;
-        Ok(if is_written { Restored::Written } else { Restored::Existed })
     }
 
     async fn write_limits(&self, value: Bytes) -> Result<Restored, TaskError> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use synod::client::{Remote, RemoteOptions};
 use synod::tables::{FailedStep, GroupId, Scheme, TableError, Tables, Transaction, TxnTask};
 use synod::tasks::{Limits, NewTask, Queue, Task, TaskStatus, WorkerOptions};
-use synod_tasks::{TaskDelivery, TaskRecord};
+use synod_tasks::{QueueItem, QueueRestore, Restored, TaskDelivery, TaskRecord};
 use synod_testkit::cluster::Cluster;
 use synod_testkit::{TIMEOUT, refused, succeed};
 
@@ -32,6 +32,12 @@ impl Node {
     fn refuse(&self, line: &str) -> String {
         let endpoints = self.cluster.endpoints();
         refused(&Vec::from_iter(line.split(' ').chain(["--endpoints", &endpoints])), 1)
+    }
+
+    async fn restore(&self, item: QueueItem, replace: bool) {
+        let restore = QueueRestore::begin(self.queue.clone(), replace).await.unwrap();
+        assert_eq!(restore.write(item).await.unwrap(), Restored::Written);
+        restore.finish().await;
     }
 
     /// Takes the next task and lets it succeed, with its payload as the result.
@@ -125,6 +131,62 @@ async fn a_transaction_replaces_a_running_task_whose_step_then_fails() {
     assert_eq!(node.queue.canceled_among(attempt.clone()).await.unwrap(), attempt);
     assert_eq!(node.run_all().await, ["new"]);
     assert_eq!(node.queue.counts().await.unwrap().later, 0);
+}
+
+#[tokio::test]
+async fn a_cancellation_stops_its_attempt_and_not_that_of_the_restored_task() {
+    for is_in_keys in [true, false] {
+        let node = Node::start().await;
+        if is_in_keys {
+            node.run(r#"put synod/tasks/q/storage {"in":"keys"}"#);
+        }
+        let task = TaskRecord { id: "invoice".into(), is_named: true, ..TaskRecord::default() };
+        let task = Box::new(TaskRecord { due_ms: 1, attempts: 5, ..task });
+        let restore_and_take = async || {
+            node.restore(QueueItem::Task { task: task.clone(), is_dead: false }, false).await;
+            let taken = node.queue.take(60).await.unwrap().unwrap().task;
+            (taken.id, taken.due_ms)
+        };
+        let mut attempts = vec![restore_and_take().await];
+        for is_forced in [true, is_in_keys] {
+            if is_forced {
+                assert!(node.queue.force_cancel("invoice").await.unwrap());
+            } else {
+                let txn = Transaction::default().put("rows", 1, "x").cancel("q", "invoice");
+                node.remote.commit_transaction(txn).await.unwrap();
+            }
+            let canceled = attempts.clone();
+            attempts.push(restore_and_take().await);
+            assert_eq!(node.queue.canceled_among(attempts.clone()).await.unwrap(), canceled);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_schedule_that_a_restore_replaces_still_skips_overlapping_runs() {
+    let node = Node::start().await;
+    let entry = |payload: &str, next_ms: u64| {
+        let task = TaskRecord { id: "tick".into(), attempts: 5, ..TaskRecord::default() };
+        let task = Task::from(TaskRecord { payload: payload.into(), ..task });
+        let value = serde_json::json!({
+            "pattern": "* * * * * *", "task": task, "next_ms": next_ms, "skips_overlapping": true
+        });
+        QueueItem::Setting { key: "cron3/tick".into(), value: value.to_string().into() }
+    };
+    node.restore(entry("current", 2_000), false).await;
+    assert_eq!(node.queue.take(60).await.unwrap().unwrap().task.id, "tick@2000");
+
+    node.restore(entry("saved", 1_000), true).await;
+    let restored = node.queue.cron().await.unwrap().remove(0);
+    assert_eq!(restored.task.payload, "saved");
+    assert!(restored.next_ms > 2_000, "the next run has gone back");
+    let skip = async {
+        while node.queue.schedules().await.unwrap()[0].skipped_runs == 0 {
+            assert!(node.queue.take(60).await.unwrap().is_none(), "two runs overlap");
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    tokio::time::timeout(TIMEOUT, skip).await.unwrap();
 }
 
 #[tokio::test]

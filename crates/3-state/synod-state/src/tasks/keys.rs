@@ -47,6 +47,12 @@ pub(super) fn canceled_key(id: &str, due_ms: u64) -> Bytes {
     [&[CANCELED][..], &due_ms.to_be_bytes(), id.as_bytes()].concat().into()
 }
 
+/// This task of a schedule must not be imported again. The key differs from every `canceled_key`, because no
+/// byte of an ID is 0xff. So it stops no attempt of a restored task.
+pub(super) fn no_import_key(id: &str, due_ms: u64) -> Bytes {
+    [&canceled_key(id, due_ms)[..], &[0xff]].concat().into()
+}
+
 pub(super) fn prepared_key(id: TxnId) -> Bytes {
     [&[PREPARED][..], &id.to_bytes()].concat().into()
 }

@@ -10,7 +10,8 @@ use synod_base::{Wire, wire};
 use synod_request::tasks::{Answer, Item, Place, QueuedTask};
 
 use super::keys::{
-    EXPIRIES, canceled_key, dead_key, dependent_key, expiry_key, name_key, waiting_key,
+    EXPIRIES, canceled_key, dead_key, dependent_key, expiry_key, name_key, no_import_key,
+    waiting_key,
 };
 use super::lists::{PAGE, decode};
 use super::partition::{QueuePartition, Result};
@@ -75,7 +76,7 @@ impl QueuePartition {
             Item::Task { task, .. }
                 if !replace
                     && task.features.is_scheduled
-                    && self.lists.get(&canceled_key(&task.id, task.due_ms))?.is_some() =>
+                    && self.lists.get(&no_import_key(&task.id, task.due_ms))?.is_some() =>
             {
                 return Ok(Answer::Nothing);
             }
@@ -104,7 +105,7 @@ impl QueuePartition {
             && let Some(name) = self.free(&task.id)?
             && task.features.is_scheduled
         {
-            self.mark_canceled_for(canceled_key(&task.id, name.due_ms), DAY_MS)?;
+            self.mark_canceled_for(no_import_key(&task.id, name.due_ms), DAY_MS)?;
         }
         Ok(())
     }

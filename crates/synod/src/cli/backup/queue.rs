@@ -136,6 +136,9 @@ async fn write_all(
                         QueueItem::Task { .. } => summary.keys += 1,
                         _ => summary.records += 1,
                     },
+                    Ok(Restored::Existed) if matches!(item, QueueItem::Success { .. }) => {
+                        summary.leave_out(Reason::IdInUse, name)
+                    }
                     Ok(Restored::Existed) => summary.leave_out(Reason::Existed, name),
                     Ok(Restored::Refused(why)) => {
                         summary.leave_out(Reason::Refused(why.into()), name)

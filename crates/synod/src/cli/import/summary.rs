@@ -21,6 +21,8 @@ const MAX_REASONS: usize = 32;
 pub enum Reason {
     Expired,
     Existed,
+    /// The success of a task whose ID the queue has. `--replace` does not write it either.
+    IdInUse,
     /// Its slot was being migrated to the source, and still belonged to another master.
     Migrating,
     /// An etcd key that was attached to a lease.
@@ -41,14 +43,15 @@ pub enum Reason {
 
 impl Reason {
     fn is_loss(&self) -> bool {
-        use Reason::{Existed, Expired, Leased, Locked, Migrating, Reserved};
-        !matches!(self, Expired | Existed | Migrating | Leased | Locked | Reserved)
+        use Reason::{Existed, Expired, IdInUse, Leased, Locked, Migrating, Reserved};
+        !matches!(self, Expired | Existed | IdInUse | Migrating | Leased | Locked | Reserved)
     }
 
     fn text(&self) -> String {
         match self {
             Reason::Expired => "expired or empty".into(),
             Reason::Existed => "existed already, see --replace".into(),
+            Reason::IdInUse => "a success whose ID the queue has already".into(),
             Reason::Foreign(kind) => format!("of the type {kind}, a module's or a newer Redis's"),
             Reason::Migrating => "in a slot that still belongs to another master".into(),
             Reason::Leased => "attached to a lease".into(),

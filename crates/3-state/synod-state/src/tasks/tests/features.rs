@@ -234,6 +234,23 @@ fn an_import_replaces_only_a_task_that_is_there_and_not_running() {
 }
 
 #[test]
+fn a_replaced_task_of_a_schedule_is_neither_stopped_nor_imported_again() {
+    let mut queue = Replicas::new();
+    let import = |is_scheduled, replace| {
+        let features = Features { is_scheduled, ..Features::default() };
+        let task = Box::new(QueuedTask { features, ..named("tick@1", 1, &[]) });
+        Command::Import { item: Item::Task { task, is_dead: false }, replace, now_ms: 2 }
+    };
+    assert_eq!(queue.run(&import(true, false)), Answer::Done);
+    assert_eq!(queue.run(&import(false, true)), Answer::Done);
+    let claimed = queue.claim_all(2);
+    let query = Query::Canceled(vec![("tick@1".into(), claimed[0].1.due_ms)]);
+    assert_eq!(queue.buffering.query(&query).unwrap(), Answer::Canceled(Vec::new()));
+    queue.succeed(&claimed[0], "", 2);
+    assert_eq!(queue.run(&import(true, false)), Answer::Nothing);
+}
+
+#[test]
 fn exported_items_can_be_imported_in_any_order_and_only_once() {
     let mut source = Replicas::new();
     ["done", "dead", "running"].into_iter().for_each(|id| drop(source.add(named(id, 1, &[]), 1)));
