@@ -64,7 +64,7 @@ pub use proposal::{
 pub use quote::{decode_name, hex_literal, quote_name, quote_text};
 pub use route::wrong_value_count;
 pub use route::{BroadcastJoin, Fetch, GatherOptions, Gathering, TemporaryTable};
-pub use route::{CreateSelect, Migration};
+pub use route::{CreateSelect, Migration, NewRows};
 pub use rowwise::*;
 pub use safeguards::{ColumnChange, RowCheck, Safeguards};
 pub use snapshot_mode::{SnapshotMode, SnapshotModes};

@@ -26,6 +26,7 @@ pub struct Job {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[expect(clippy::large_enum_variant, reason = "a job has one, and few jobs are kept")]
 pub enum Work {
     Ddl(Box<SchemaChange>),
     Reshard(Reshard),

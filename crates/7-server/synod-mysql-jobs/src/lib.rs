@@ -16,7 +16,7 @@ mod reshard;
 mod runner;
 
 pub use ddl::{Placement, find_placement, move_tables, run_ddl};
-pub use ddl::{SchemaState, follow_schema};
+pub use ddl::{SchemaState, Stranded, find_stranded, follow_schema};
 pub use definition::{definition_hash, query_schema, with_next_id};
 pub use job::job_stage;
 pub use jobs::{abort_job, list_jobs};

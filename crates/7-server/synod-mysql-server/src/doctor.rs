@@ -1,15 +1,17 @@
-//! Finds unusable MySQL shards, tables that differ between shards, and stuck or failed SQL jobs.
+//! Finds unusable MySQL shards, tables that differ between shards, and unfinished SQL jobs and migrations.
 
 use std::sync::Arc;
 
 use synod_alerts::doctor::Finding;
 use synod_console::Check;
+use synod_mysql_jobs::{Stranded, find_stranded};
 use synod_mysql_shards::ReplicaStatus;
 use synod_protocol::Context;
 use synod_protocol::outside::GateState;
 use synod_protocol::sql::{ACCESS_KEY, JobReport, JobState, ShardReport, SqlStatus};
 
 use crate::FullStatus;
+use crate::api::unavailable;
 use crate::server::SqlServer;
 
 pub(crate) fn register(context: &Context, server: Arc<SqlServer>) {
@@ -18,9 +20,12 @@ pub(crate) fn register(context: &Context, server: Arc<SqlServer>) {
         if server.outside.state() == GateState::Copy {
             return Ok(Vec::new());
         }
-        let status = server.full_status().await;
+        let status = server.full_status().await?;
+        let stranded = find_stranded(&server.cluster).await.map_err(unavailable)?;
         let tables = synod_base::lock(&server.cluster.table_differences).clone();
-        status.map(|status| all_findings(status, &tables))
+        let mut found = all_findings(status, &tables);
+        found.extend(stranded.into_iter().map(migration_finding));
+        Ok(found)
     });
 }
 
@@ -98,6 +103,16 @@ fn shard_finding(ShardReport { name, error, .. }: ShardReport) -> Option<Finding
     }
     let what = format!("MySQL shard {name} is down for {{nodes}}: {error}.");
     Some(Finding { is_problem: true, what, advice })
+}
+
+fn migration_finding(Stranded { tables, command }: Stranded) -> Finding {
+    Finding {
+        is_problem: true,
+        what: format!("A migration has left {} unsplit.", tables.join(", ")),
+        advice: format!(
+            "Unless it is still running, run `{command}`, and repeat its statement if that has not taken effect."
+        ),
+    }
 }
 
 fn job_finding(job: &JobReport, all: &[JobReport]) -> Option<Finding> {

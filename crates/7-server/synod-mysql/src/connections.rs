@@ -244,6 +244,34 @@ impl<'a> Connections<'a> {
         result
     }
 
+    /// Whether a plain read finds a row in the transaction's view of the shard, if it has one. A spare stays
+    /// one. If that fails, its view is lost, and so are the rows in it.
+    pub async fn finds_in_view(
+        &mut self,
+        shard: ShardId,
+        variables: &Arc<Variables>,
+        sql: &[u8],
+    ) -> Result<bool, SqlError> {
+        let mut all = self.held.iter_mut().chain(&mut self.spares);
+        let Some(held) = all.find(|held| held.shard == shard && held.branch.is_some()) else {
+            return Ok(false);
+        };
+        let (is_spare, connection) = (held.is_spare, &mut held.connection);
+        let read = async move {
+            connection.set_variables(variables).await?;
+            connection.query(sql).await.map(|rows| !rows.is_empty())
+        };
+        if !is_spare {
+            return read.await;
+        }
+        if let Some(Ok(is_found)) = in_time(&self.router.cluster, shard, read).await {
+            return Ok(is_found);
+        }
+        self.spares.retain(|spare| spare.shard != shard);
+        self.begin().views.shards.retain(|viewed| *viewed != shard);
+        Ok(false)
+    }
+
     /// Runs one script on each held connection, at the same time. Closes the spares that fail.
     pub async fn run_scripts(
         &mut self,

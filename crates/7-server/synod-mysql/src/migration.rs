@@ -5,7 +5,7 @@ use std::sync::Arc;
 use synod_mysql_jobs::{Placement, find_placement, move_tables};
 use synod_mysql_shards::Row;
 use synod_mysql_wire::{SqlError, code};
-use synod_sql::{Context, Migration, Moves, ShardId};
+use synod_sql::{Context, Distribution, Migration, Moves, ShardId};
 
 use crate::client::Outcome;
 use crate::session::Session;
@@ -48,7 +48,10 @@ impl Session<'_> {
             return Box::pin(self.run_stages(request, &migration)).await;
         }
         let mut notes = Vec::new();
-        match (self.move_for_ddl(&before, &mut notes).await, fallback) {
+        let is_temporary = before.iter().any(|(name, to)| {
+            !to.is_split() && after.get(name).is_some_and(Distribution::is_split)
+        });
+        match (self.move_and_note(&before, is_temporary, &mut notes).await, fallback) {
             (Err(error), Some(fallback)) if error.code == code::NOT_SUPPORTED => {
                 notes.push(error.message);
                 (before, after) = (fallback, Moves::new());
@@ -83,11 +86,20 @@ impl Session<'_> {
         moves: &Moves,
         notes: &mut Vec<String>,
     ) -> Result<(), SqlError> {
+        self.move_and_note(moves, false, notes).await
+    }
+
+    async fn move_and_note(
+        &mut self,
+        moves: &Moves,
+        is_temporary: bool,
+        notes: &mut Vec<String>,
+    ) -> Result<(), SqlError> {
         if moves.is_empty() {
             return Ok(());
         }
         self.shards.release();
-        notes.push(move_tables(&self.router.cluster, moves.clone()).await?);
+        notes.push(move_tables(&self.router.cluster, moves.clone(), is_temporary).await?);
         Ok(())
     }
 

@@ -198,6 +198,8 @@ impl Session<'_> {
                         Box::pin(self.use_views(request.statement, &catalog, &[query.shard]))
                             .await?;
                     }
+                } else if self.may_read_copies_in_trigger(request.statement, &catalog) {
+                    Box::pin(self.watch_trigger_reads(request.statement, &catalog)).await?;
                 }
                 return self.run_single(request, &catalog, &query).await;
             }

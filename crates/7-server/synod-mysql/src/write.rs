@@ -39,6 +39,12 @@ impl Session<'_> {
         write: &Write<'_>,
     ) -> Result<Outcome, SqlError> {
         let (catalog, is_alone) = (context.catalog, self.shards.transaction.is_none());
+        if self.moved_followers().is_some() {
+            Box::pin(self.check_matched_keys(request, context, write)).await?;
+        }
+        if self.may_read_copies_in_trigger(request.statement, catalog) {
+            Box::pin(self.watch_trigger_reads(request.statement, catalog)).await?;
+        }
         let mut outcome = match (&write.queries[..], &write.unique_checks[..]) {
             ([query], []) if write.guards.is_empty() && write.first_inserted.is_none() => {
                 self.send(request, query).await?;
@@ -203,6 +209,9 @@ impl Session<'_> {
                 }
             }
         }
+        if !written.is_empty() && self.moved_followers().is_some() {
+            Box::pin(self.check_assigned_keys(request, catalog, write)).await?;
+        }
         Ok(parts)
     }
 
@@ -213,6 +222,7 @@ impl Session<'_> {
         write: &Write<'_>,
         shard: ShardId,
     ) {
+        self.writes.last_shard = Some(shard);
         let Some(branch) = &mut self.shards.held(shard).branch else { return };
         let (statement, bits) = (request.statement, request.statement.table_bits(catalog));
         branch.tables.written |= bits;

@@ -26,7 +26,7 @@ fn sees_later_commit(reader: &mut Client, writer: &mut Client) -> bool {
     open_one_sees_later_commit(reader, writer)
 }
 
-/// The same for a transaction that has begun.
+/// Whether the reader's open transaction sees a commit from after its first read on its next shard.
 fn open_one_sees_later_commit(reader: &mut Client, writer: &mut Client) -> bool {
     let first = reader.number(step(0));
     writer.execute("UPDATE steps SET n = n + 1");
@@ -116,6 +116,73 @@ fn the_copies_of_a_table_agree_in_the_second_mode() {
     // An earlier commit is in both snapshots.
     for sql in ["BEGIN", alone, joined, scattered, "COMMIT"] {
         reader.execute(sql);
+    }
+}
+
+#[test]
+fn a_trigger_reads_the_same_copy_as_its_transaction_in_the_second_mode() {
+    let Some(deployment) = deploy(1, &[]) else { return };
+    deployment.sql(&["copy", "prices", "offers"]);
+    let (mut reader, mut writer) = (deployment.connect(), deployment.connect());
+    writer.execute("CREATE TABLE prices (id INT PRIMARY KEY, price INT)");
+    writer.execute("INSERT INTO prices VALUES (1, 100)");
+    writer.execute("CREATE TABLE quoted (price INT)");
+    reader.execute("SET synod_snapshot = 'per-shard'");
+    for table in ["offers", "unsharded_offers"] {
+        writer.execute(format!("CREATE TABLE {table} (id INT PRIMARY KEY)"));
+        writer.execute(format!(
+            "CREATE TRIGGER quote_{table} AFTER INSERT ON {table} FOR EACH ROW BEGIN DECLARE p INT; \
+             SELECT price INTO p FROM prices; INSERT INTO quoted VALUES (p); END"
+        ));
+        for is_changed in [false, true] {
+            reader.execute("BEGIN");
+            reader.rows("SELECT price FROM prices JOIN steps WHERE steps.id = 1");
+            if is_changed {
+                writer.execute("UPDATE prices SET price = price + 1");
+            }
+            let error = reader.try_execute(format!("INSERT INTO {table} VALUES (1)")).err();
+            let expected = is_changed.then_some(code::DEADLOCK);
+            assert_eq!(error.map(|error| error.code), expected, "{table}");
+            reader.execute("ROLLBACK");
+        }
+    }
+}
+
+#[test]
+fn a_transaction_never_reads_a_row_that_its_write_on_another_shard_has_replaced() {
+    let Some(deployment) = deploy(1, &[]) else { return };
+    let (mut client, mut other) = (deployment.connect(), deployment.connect());
+    for (table, kind, key, fresh) in [
+        ("numbers", "BIGINT", "1", "2"),
+        ("texts", "VARCHAR(9) CHARSET latin1", "'é'", "'b'"),
+        ("bytes", "BINARY(2)", "x'ff00'", "x'ff01'"),
+    ] {
+        deployment.sql(&["shard", table, "--by", "user % 2"]);
+        other.execute(format!("CREATE TABLE {table} (id {kind} PRIMARY KEY, user INT, n INT)"));
+        let fill = |sql: &str, id: &str| sql.replace('$', table).replace('@', id);
+        let (delete, insert) = ("DELETE FROM $ WHERE n = 0", "INSERT INTO $ VALUES (@, 1, 1)");
+        for (commits, write, count) in [
+            (&[delete, insert][..], "UPDATE $ SET n = 2 WHERE id = @", 2),
+            (&[delete, insert], "UPDATE $ AS t SET n = 2 WHERE t.user = 1 ORDER BY id LIMIT 1", 2),
+            (&[delete, insert], "DELETE FROM $ WHERE user IN (SELECT id FROM steps) AND n = 1", 1),
+            (&[delete], insert, 2),
+        ] {
+            // With the fresh key, the transaction also writes a row that its snapshot lacks.
+            for (id, expected) in [(key, Err(code::DEADLOCK)), (fresh, Ok(count))] {
+                other.execute(fill("DELETE FROM $", key));
+                other.execute(fill("INSERT INTO $ VALUES (@, 0, 0)", key));
+                client.execute("BEGIN");
+                client.rows(step(1));
+                for sql in commits {
+                    other.execute(fill(sql, id));
+                }
+                assert_eq!(client.execute(fill(write, id)).affected_rows, 1, "{write}");
+                let found = client.try_rows(fill("SELECT n FROM $", id));
+                let found = found.map(|rows| rows.len()).map_err(|error| error.code);
+                assert_eq!(found, expected, "{}", fill(write, id));
+                client.execute("ROLLBACK");
+            }
+        }
     }
 }
 

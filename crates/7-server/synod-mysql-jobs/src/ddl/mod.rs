@@ -9,6 +9,7 @@ mod placement;
 mod record;
 mod request;
 mod row_checks;
+mod stranded;
 mod swap;
 mod trial;
 
@@ -18,3 +19,4 @@ pub use moves::move_tables;
 pub use placement::{Placement, find_placement};
 pub use record::SchemaChange;
 pub use request::run_ddl;
+pub use stranded::{Stranded, find_stranded};

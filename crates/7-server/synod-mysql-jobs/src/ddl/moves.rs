@@ -13,12 +13,17 @@ use crate::definition::read_schema;
 use crate::jobs;
 use crate::limits::{POLL_INTERVAL, SHORT_DELAY};
 use crate::link::{Link, Role};
-use crate::reshard::start_reshard;
+use crate::reshard::start_moves;
 
-/// Returns a note for the client. The moves continue if this future is dropped.
-pub async fn move_tables(cluster: &Arc<Cluster>, moves: Moves) -> Result<String, SqlError> {
+/// Returns a note for the client. The moves continue if this future is dropped. They are temporary if the
+/// caller means to split the tables again.
+pub async fn move_tables(
+    cluster: &Arc<Cluster>,
+    moves: Moves,
+    is_temporary: bool,
+) -> Result<String, SqlError> {
     let list = Vec::from_iter(moves.iter().map(|(name, to)| format!("`{name}` ({to})"))).join(", ");
-    let task = tokio::spawn(Box::pin(with_primary_keys(cluster.clone(), moves)));
+    let task = tokio::spawn(Box::pin(with_primary_keys(cluster.clone(), moves, is_temporary)));
     if let Err(error) = task.await.map_err(|panic| SqlError::new(code::UNKNOWN, panic))? {
         let message = format!("Synod could not place {list}: {}", error.message);
         tracing::warn!("for a schema change, {message}");
@@ -29,11 +34,15 @@ pub async fn move_tables(cluster: &Arc<Cluster>, moves: Moves) -> Result<String,
 }
 
 /// A move needs a primary key, which join tables lack, and other tables between two steps of a migration.
-async fn with_primary_keys(cluster: Arc<Cluster>, moves: Moves) -> Result<(), SqlError> {
+async fn with_primary_keys(
+    cluster: Arc<Cluster>,
+    moves: Moves,
+    is_temporary: bool,
+) -> Result<(), SqlError> {
     let mut numbered = Vec::new();
     let mut result = add_keys(&cluster, &moves, &mut numbered).await;
     if result.is_ok() {
-        result = reshard(&cluster, moves).await;
+        result = reshard(&cluster, moves, is_temporary).await;
     }
     for name in &numbered {
         result = result.and(alter(&cluster, name, "DROP", "").await);
@@ -80,8 +89,8 @@ async fn alter(cluster: &Arc<Cluster>, name: &str, verb: &str, rest: &str) -> Re
     Box::pin(run_ddl(cluster, ddl, catalog.version, Variables::new())).await.map(drop)
 }
 
-async fn reshard(cluster: &Arc<Cluster>, moves: Moves) -> Result<(), SqlError> {
-    let id = Box::pin(start_reshard(cluster, Vec::from_iter(moves))).await?;
+async fn reshard(cluster: &Arc<Cluster>, moves: Moves, is_temporary: bool) -> Result<(), SqlError> {
+    let id = Box::pin(start_moves(cluster, Vec::from_iter(moves), is_temporary)).await?;
     let started = Instant::now();
     loop {
         sleep((started.elapsed() / 8).clamp(SHORT_DELAY, POLL_INTERVAL)).await;

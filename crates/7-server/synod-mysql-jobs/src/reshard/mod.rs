@@ -26,6 +26,6 @@ pub use key::{Key, KeyColumn, KeyType};
 pub use layout::Layout;
 pub use proposal::propose;
 pub use record::{Reshard, enter, release};
-pub use request::start_reshard;
+pub use request::{start_moves, start_reshard};
 pub use step::Phase;
 pub use watch::Image;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use synod_base::FormatVersion;
 use synod_mysql_shards::Cluster;
 use synod_mysql_wire::SqlError;
 use synod_sql::{Distribution, ForeignKey, ShardId};
@@ -19,7 +20,16 @@ use crate::{jobs, runner};
 /// does not exist gets its distribution declared.
 pub async fn start_reshard(
     cluster: &Arc<Cluster>,
+    tables: Vec<(String, Distribution)>,
+) -> Result<u64, SqlError> {
+    start_moves(cluster, tables, false).await
+}
+
+/// Works like [`start_reshard`], and records whether a migration means to undo the moves.
+pub async fn start_moves(
+    cluster: &Arc<Cluster>,
     mut tables: Vec<(String, Distribution)>,
+    is_temporary: bool,
 ) -> Result<u64, SqlError> {
     let catalog = cluster.store.refresh().await?;
     if catalog.shards.is_empty() {
@@ -36,6 +46,11 @@ pub async fn start_reshard(
     let targets =
         Vec::from_iter(BTreeSet::from_iter(tables.iter().flat_map(|(_, to)| to.shards())));
     let (mut record, mut names, mut parts) = (Reshard::default(), Vec::new(), Vec::new());
+    if cluster.has_format(FormatVersion::V6) {
+        let rules =
+            tables.iter().map(|(name, _)| (name.clone(), catalog.distribution(name).clone()));
+        (record.earlier_rules, record.is_temporary) = (rules.collect(), is_temporary);
+    }
     for (name, to) in tables {
         if names.contains(&name) || to.shards().is_empty() {
             let reason = format!("`{name}` must be named once, and with at least one shard");

@@ -6,11 +6,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use synod_mysql_wire::SqlError;
-use synod_sql::{Catalog, Changes, ShardId, Statement};
+use synod_sql::{Catalog, Changes, Kind, ShardId, SnapshotMode, Statement};
 use synod_sql_store::Mark;
 
 use crate::session::Session;
-use crate::snapshot::{Branches, OPEN_VIEW};
+use crate::snapshot::{Branches, OPEN_VIEW, REPEATABLE_READ};
 use crate::transaction::rolled_back;
 
 pub(super) struct Copies {
@@ -24,6 +24,34 @@ pub(super) struct Copies {
 }
 
 impl Session<'_> {
+    /// False for most writes that need no [`Self::watch_trigger_reads`]. The write's shards are acquired.
+    pub fn may_read_copies_in_trigger(&self, statement: &Statement, catalog: &Catalog) -> bool {
+        let Some(open) = &self.shards.transaction else { return false };
+        open.snapshot_mode == SnapshotMode::PerShard
+            && !open.views.is_snapshot
+            && self.may_run_stored_program
+            && *statement.kind() == Kind::Write
+            && !statement.session_use().is_program
+            && !self.shards.has_table_locks
+            && !self.shards.defers_start
+            && self.shards.holds(ShardId::PRIMARY)
+            && self.isolation() == Some(REPEATABLE_READ)
+            && statement.names_program(catalog)
+            && statement.copied_bits(catalog) != 0
+    }
+
+    /// Makes a write count as a plain read of the primary shard if its programs, which run there, have one.
+    pub async fn watch_trigger_reads(
+        &mut self,
+        statement: &Statement,
+        catalog: &Catalog,
+    ) -> Result<(), SqlError> {
+        if self.router.program_reads(statement, catalog).await?.opens_view {
+            self.defer_views(catalog, ShardId::PRIMARY).await?;
+        }
+        Ok(())
+    }
+
     /// Precedes a statement that may open the views of these acquired shards.
     pub(super) async fn watch_copies(
         &mut self,
@@ -75,11 +103,11 @@ impl Session<'_> {
         }
         let (mark, mut changed) = (copies.mark.clone(), copies.changed);
         if shared != 0 && !serving.is_subset(&copies.compared) {
-            // The store's answer covers only the views that are open by then.
-            for shard in shards {
+            // The store's answer covers only the views that are open by then. A program may have opened none.
+            for shard in &serving {
                 self.shards.join(*shard).await?;
             }
-            self.shards.execute_on(|held| shards.contains(&held.shard), OPEN_VIEW).await?;
+            self.shards.execute_on(|held| serving.contains(&held.shard), OPEN_VIEW).await?;
             changed |= self.router.changes_after(&mark).await?.written;
             if let Some(copies) = &mut self.shards.begin().views.copies {
                 copies.changed = changed;

@@ -14,6 +14,7 @@ mod overlap;
 mod program_reads;
 mod reads;
 mod rereads;
+mod reused_keys;
 mod views;
 mod window_locks;
 mod windows;

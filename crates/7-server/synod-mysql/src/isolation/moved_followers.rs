@@ -22,12 +22,15 @@ pub(crate) struct MovedFollowers {
     written: u64,
     /// `moved` was read after the last write. Later moves do not matter, because written rows are locked.
     is_current: bool,
+    /// The tables of the writes to a primary key that the snapshot has on another shard (`reused_keys.rs`).
+    reused: u64,
 }
 
 impl MovedFollowers {
     /// `lacking` are the changes from before the mark that the snapshot may lack.
     pub fn after(mark: Mark, lacking: Changes) -> Box<Self> {
-        Box::new(MovedFollowers { mark, moved: lacking.moved, written: 0, is_current: false })
+        let moved = lacking.moved;
+        Box::new(MovedFollowers { mark, moved, written: 0, is_current: false, reused: 0 })
     }
 
     pub fn record_write(&mut self, tables: u64) {
@@ -40,6 +43,10 @@ impl MovedFollowers {
         let bit = Changes::bit(table.as_bytes());
         self.moved |= bit;
         self.record_write(bit);
+    }
+
+    pub fn record_reused_key(&mut self, tables: u64) {
+        self.reused |= tables;
     }
 }
 
@@ -57,6 +64,11 @@ impl Session<'_> {
     ) -> Result<(), SqlError> {
         let (router, views) = (self.router, &mut self.shards.begin().views);
         let Some(moves) = &mut views.moves else { return Ok(()) };
+        if moves.reused != 0 && moves.reused & statement.table_bits(catalog) != 0 {
+            return Err(rolled_back(
+                "the transaction has written a row whose primary key may be on another shard in its snapshot",
+            ));
+        }
         let family = statement.follower_changes(catalog);
         if family.written & moves.written == 0 {
             return Ok(());

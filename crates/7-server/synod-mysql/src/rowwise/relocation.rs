@@ -1,7 +1,7 @@
 //! Gives a row a new shard key: it is deleted, and inserted on the shard of that key.
 //!
 //! Foreign keys must see an update. So the deletion runs without them, and the router applies their `ON
-//! UPDATE`. The rows that follow it move along.
+//! UPDATE`. If it changes its shard, the rows that follow it move along.
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::slice;
@@ -41,6 +41,7 @@ impl Steps<'_, '_> {
         {
             return Err(needs_primary_key(table));
         }
+        let old_shard = self.session.writes.last_shard.take();
         self.session.settings = accepting;
         if in_utc.is_some() {
             self.session.set_variable("time_zone", "'+00:00'");
@@ -50,7 +51,8 @@ impl Steps<'_, '_> {
             &table.insertion(slice::from_ref(in_utc.as_ref().unwrap_or(new))),
         ])
         .await?;
-        for (follower, parent) in self.catalog.followers(&table.name) {
+        let has_moved = old_shard.is_none() || old_shard != self.session.writes.last_shard;
+        for (follower, parent) in self.catalog.followers(&table.name).filter(|_| has_moved) {
             // Even a key that has changed may still be equal in its collation.
             for at in table.named(slice::from_ref(&parent.column)) {
                 self.move_followers(follower, vec![new[at].clone()]).await?;

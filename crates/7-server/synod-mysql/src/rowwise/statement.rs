@@ -23,6 +23,8 @@ pub(crate) struct WriteState {
     pub id_count: u64,
     /// The tables in which a row has got a new shard key.
     pub relocated: BTreeSet<String>,
+    /// The shard of the latest write.
+    pub last_shard: Option<ShardId>,
     depth: usize,
     pub(super) scratch_tables: Vec<Scratch>,
     pub(super) scratch_row_count: usize,

@@ -1,9 +1,10 @@
 //! Tables that follow their parents stay on the parents' shards while both move and change.
 
-use std::thread::scope;
+use std::thread::{scope, spawn};
 
 use serde_json::Value;
 use synod_mysql_wire::code;
+use synod_testkit::{TIMEOUT, synod, wait_for};
 
 use super::script::Pair;
 use crate::sql_resharding::jobs::{assert_cleaned_up, fill, hold, wait_for_job};
@@ -294,6 +295,59 @@ fn a_transaction_that_moves_a_parent_never_reads_later_changes_of_its_followers(
             client.execute("ROLLBACK");
         }
     }
+}
+
+#[test]
+fn followers_are_not_rewritten_for_a_parent_that_stays_on_its_shard() {
+    let Some(deployment) = Deployment::start(1, 1, 2) else { return };
+    let (mut client, mut other) = (split_family(&deployment).split, deployment.connect());
+    for sql in [
+        "CREATE TABLE notes (order_id INT, n INT, FOREIGN KEY (order_id) REFERENCES orders (id))",
+        "INSERT INTO notes VALUES (10, 1)",
+        "BEGIN",
+        "SELECT n FROM notes",
+    ] {
+        client.execute(sql);
+    }
+    other.execute("UPDATE orders SET user = user + 2 WHERE id = 10");
+    client.execute("UPDATE notes SET n = 2");
+    assert_eq!(client.text("SELECT n FROM notes"), "2");
+}
+
+#[test]
+fn doctor_names_the_tables_that_a_killed_migration_has_left_unsplit() {
+    let Some(mut deployment) = Deployment::start(1, 1, 2) else { return };
+    let mut client = split_family(&deployment).split;
+    client.execute("ALTER TABLE orders DROP FOREIGN KEY orders_ibfk_1");
+    let (held, alter) = (hold(&deployment, 0, "orders"), "ALTER TABLE orders MODIFY user CHAR(36)");
+    let altering = spawn(move || client.try_execute(alter));
+    wait_for("the first move", 3 * TIMEOUT, || {
+        deployment.routers.poll_status()?["jobs"].to_string().contains("tried again").then_some(())
+    });
+    let node = &mut deployment.routers.cluster.nodes[0];
+    node.kill();
+    assert!(altering.join().unwrap().is_err());
+    drop(held);
+    node.start();
+    node.wait_ready();
+    wait_for_job(&deployment, "state", "done");
+
+    let doctor = || {
+        let mut doctor = synod(&["doctor", "--timeout", "60s"]);
+        let output = doctor.args(["--endpoints", &deployment.routers.cluster.endpoints()]).output();
+        let text = String::from_utf8(output.unwrap().stdout).unwrap();
+        Vec::from_iter(text.split_whitespace()).join(" ")
+    };
+    let report = doctor();
+    assert!(report.contains("A migration has left orders unsplit"), "{report}");
+    let (_, rest) = report.split_once("`synod sql shard orders --by 'user % 2' ").expect(&report);
+    let mut command = vec!["shard", "orders", "--by", "user % 2"];
+    command.extend(rest.split_once('`').unwrap().0.split(' '));
+    deployment.sql(&command);
+    assert!(!doctor().contains("A migration"));
+    deployment.connect().execute(alter);
+    assert!(deployment.sql(&["status"]).contains("item follows items"));
+    assert!(!doctor().contains("A migration"));
 }
 
 #[test]
