@@ -146,7 +146,7 @@ func (r *Run) Step(name string, into any, function func(*Scope) (any, error), op
 
 // Sleep waits without occupying a worker.
 func (r *Run) Sleep(name string, duration time.Duration) error {
-	return r.once("wait", name, fields{"timeout_seconds": max(duration, 0).Seconds()}).decode("step "+name, nil)
+	return r.wait(name, fields{"timeout_seconds": max(duration, 0).Seconds()}).decode("step "+name, nil)
 }
 
 // Receive decodes the payload of the oldest signal with the name signal, unless into is nil. After the
@@ -156,7 +156,7 @@ func (r *Run) Receive(name, signal string, timeout time.Duration, into any) erro
 	if timeout != 0 {
 		body["timeout_seconds"] = max(timeout, 0).Seconds()
 	}
-	return r.once("wait", name, body).decode("step "+name, into)
+	return r.wait(name, body).decode("step "+name, into)
 }
 
 // Child starts another run in this queue, which goes on whatever happens to this one.
@@ -169,7 +169,7 @@ func (r *Run) Child(name, workflow string, payload any) (Child, error) {
 
 // Join waits for the result of a child. It returns a [FailedError] if that has failed or was canceled.
 func (r *Run) Join(child Child, into any) error {
-	return r.once("wait", child.name+":result", fields{"child": child.ID}).decode("run "+child.ID, into)
+	return r.wait(child.name+":result", fields{"child": child.ID}).decode("run "+child.ID, into)
 }
 
 // BeginCompensation stores the cause as a failed step, so that changed code cannot go forward from undone
@@ -237,6 +237,15 @@ func (r *Run) begin(name string) (StepInfo, bool) {
 	delete(r.stored, name)
 	r.usedNames[name], r.isBusy = true, !isStored
 	return outcome, isStored
+}
+
+// wait names an unreached step, so that a wait which changed code has put before it takes no cancellation.
+func (r *Run) wait(name string, body fields) StepInfo {
+	for unreached := range r.stored {
+		body["unreached"] = unreached
+		break
+	}
+	return r.once("wait", name, body)
 }
 
 func (r *Run) once(action, name string, body fields) StepInfo {

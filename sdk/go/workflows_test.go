@@ -173,6 +173,34 @@ func TestAFixTakesACompensatingRunForwardOnlyByForce(t *testing.T) {
 	equal(t, isIssued.Load(), true)
 }
 
+func TestACancellationReachesTheCompensationInChangedCode(t *testing.T) {
+	t.Parallel()
+	client, _ := withTable(t)
+	runs := client.Workflows("changed")
+	var isChanged, isReleased atomic.Bool
+	ctx := working(t, runs, map[string]synod.Workflow{"book": func(_ context.Context, run *synod.Run) (any, error) {
+		name := "paid"
+		if isChanged.Load() {
+			name = "renamed"
+			if err := run.Sleep("added", 0); err != nil {
+				return nil, err
+			}
+		}
+		if err := run.Step("hold", nil, func(*synod.Scope) (any, error) { return nil, nil }); err != nil {
+			return nil, err
+		}
+		err := run.Receive(name, "paid", 0, nil)
+		release := func(*synod.Scope) (any, error) { return isReleased.Swap(true), nil }
+		return nil, errors.Join(err, run.Step("release", nil, release))
+	}})
+	must(runs.Start(ctx, "book", "r", nil))
+	eventually(t, func() bool { return must(runs.Get(ctx, "r")).Step == "paid" })
+	isChanged.Store(true)
+	is(t, runs.Cancel(ctx, "r"), nil)
+	is(t, runs.Result(ctx, "r", nil), synod.ErrRunCanceled)
+	equal(t, isReleased.Load(), true)
+}
+
 func TestAPanicIsAnAttemptOfAStepAndAnOutageIsNot(t *testing.T) {
 	t.Parallel()
 	client, _ := withTable(t)

@@ -226,3 +226,21 @@ def test_a_secure_node_is_reached_or_the_error_says_what_is_missing(monkeypatch:
         monkeypatch.setenv("SYNOD_CLIENT_CONFIG", str(files / "missing.toml"))
         with pytest.raises(ValueError, match="SYNOD_CLIENT_CONFIG"):
             Client()
+
+
+def test_a_worker_goes_on_after_any_exception_of_a_handler(synod_client: Client) -> None:
+    errors, stop = [KeyboardInterrupt(), BaseException(), StopIteration()], threading.Event()
+
+    def handle(_: synod.Task) -> None:
+        if errors:
+            raise errors.pop()
+        stop.set()
+
+    queue = synod_client.queue("interrupts")
+    for number in range(4):
+        queue.submit(number)
+    worker = threading.Thread(target=lambda: queue.work(handle, slots=1, stop=stop), daemon=True)
+    worker.start()
+    assert stop.wait(PATIENCE)
+    worker.join(PATIENCE)
+    assert not worker.is_alive()

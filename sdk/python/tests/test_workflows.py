@@ -247,6 +247,73 @@ def test_asyncio_stores_only_the_exceptions_of_the_function_itself(endpoints: li
         assert asyncio.run(main()) == ["first", "paid", "remind", "cause of release", "release", "pause"]
 
 
+def test_a_cancellation_reaches_the_compensation_in_changed_code(client: Client) -> None:
+    is_changed, released = False, []
+
+    def book(run: Run, _: None) -> None:
+        if is_changed:
+            run.step("audit", lambda _: None)
+            run.sleep("added", 0)
+        run.step("hold", lambda _: None)
+        try:
+            run.receive("renamed" if is_changed else "paid")
+        except synod.RunCanceled:
+            run.step("release", lambda _: released.append(run.id))
+            raise
+
+    runs = client.workflows("changed")
+    with working(runs, book=book):
+        runs.start("book", "r")
+        eventually(lambda: runs.get("r").step == "paid")
+        is_changed = True
+        runs.cancel("r")
+        with pytest.raises(synod.RunCanceled):
+            runs.result("r", timeout=PATIENCE)
+    assert released == ["r"]
+
+
+def test_an_exit_and_the_errors_of_a_group_are_failures_of_a_step(client: Client) -> None:
+    def fail(_: Scope) -> None:
+        raise ExceptionGroup("calls", [KeyError("a"), ValueError("b")])
+
+    def book(run: Run, _: None) -> None:
+        with suppress(synod.StepFailed):
+            run.step("exit", lambda _: sys.exit(3), attempts=1)
+        with suppress(synod.StepFailed):
+            run.step("group", fail, attempts=1)
+
+    runs = client.workflows("exits")
+    with working(runs, book=book):
+        runs.start("book", "r")
+        runs.result("r", timeout=PATIENCE)
+    assert [step.error for step in runs.get("r").steps] == ["SystemExit: 3", "KeyError: 'a'; ValueError: b"]
+
+
+def test_a_step_that_awaits_something_canceled_or_exits_has_failed(endpoints: list[str]) -> None:
+    async def fail(_: synod.aio.Scope) -> None:
+        future = asyncio.get_running_loop().create_future()
+        future.cancel()
+        await future
+
+    async def book(run: synod.aio.Run, _: None) -> None:
+        with suppress(synod.StepFailed):
+            await run.step("await", fail, attempts=1)
+        with suppress(synod.StepFailed):
+            await run.step("exit", lambda _: sys.exit(3), attempts=1)
+
+    async def main() -> list[str | None]:
+        async with synod.aio.Client(endpoints) as client, asyncio.timeout(PATIENCE):
+            runs, stop = client.workflows("awaits"), asyncio.Event()
+            worker = asyncio.create_task(runs.work({"book": book}, stop=stop))
+            await runs.start("book", "r")
+            await runs.result("r")
+            stop.set()
+            await worker
+            return [step.error for step in (await runs.get("r")).steps]
+
+    assert asyncio.run(main()) == ["CancelledError: ", "SystemExit: 3"]
+
+
 def test_an_invalid_start_is_refused_before_anything_changes(client: Client) -> None:
     table, runs = client.table("starts"), client.workflows("starts")
     table.create()
@@ -368,10 +435,12 @@ def test_an_outage_in_a_task_group_is_no_attempt_of_a_step(client: Client) -> No
         assert runs.result("r", timeout=PATIENCE) == 1
 
 
-def test_a_worker_on_a_thread_goes_on_after_the_main_thread(endpoints: list[str]) -> None:
+@pytest.mark.parametrize("host", ["127.0.0.1", "localhost"])
+def test_a_worker_on_a_thread_goes_on_after_the_main_thread(endpoints: list[str], host: str) -> None:
+    endpoints = [endpoint.replace("127.0.0.1", host) for endpoint in endpoints]
     program = f"""
 import os, threading, synod
-runs = synod.Client({endpoints}).workflows("threaded")
+runs = synod.Client({endpoints}).workflows("threaded-{host.replace(".", "-")}")
 def start():
     threading.main_thread().join()
     runs.start("one", "r")

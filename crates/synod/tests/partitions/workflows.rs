@@ -319,6 +319,31 @@ async fn a_fix_takes_a_compensating_run_forward_only_by_force() {
 }
 
 #[tokio::test]
+async fn a_cancellation_reaches_the_compensation_in_changed_code() {
+    static IS_CHANGED: AtomicBool = AtomicBool::new(false);
+    async fn book(mut run: Run, (): ()) -> Result<(), RunError> {
+        let is_changed = IS_CHANGED.load(Ordering::SeqCst);
+        if is_changed {
+            add(&mut run, "audit").await?;
+            run.sleep("added", Duration::ZERO).await?;
+        }
+        add(&mut run, "hold").await?;
+        let name = if is_changed { "renamed" } else { "paid" };
+        let paid = run.receive::<u32>(name, "paid", None).await;
+        add(&mut run, if paid.is_ok() { "issue" } else { "release" }).await?;
+        paid.map(drop)
+    }
+    let node = Node::start().await;
+    let _worker = node.work(Definitions::default().with("book", book));
+    node.runs.start("book", "r", &()).await.unwrap();
+    node.wait_until("r", RunState::Waiting).await;
+    IS_CHANGED.store(true, Ordering::SeqCst);
+    node.runs.cancel("r").await.unwrap();
+    assert_eq!(node.result("r").await, Err(WorkflowError::Canceled));
+    assert_eq!([node.count("release").await, node.count("issue").await], [1, 0]);
+}
+
+#[tokio::test]
 async fn an_outage_is_no_attempt_of_a_step() {
     static CALLS: AtomicU32 = AtomicU32::new(0);
     async fn read(mut run: Run, (): ()) -> Result<(), RunError> {

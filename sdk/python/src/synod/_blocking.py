@@ -143,8 +143,11 @@ class Queue:
         def call(task: Task) -> object:
             try:
                 result = handler(task)
-            except StopIteration as error:  # A future cannot carry it, and would never complete.
-                raise RuntimeError("the handler raised StopIteration") from error
+            except BaseException as error:
+                if isinstance(error, Exception | SystemExit) and not isinstance(error, StopIteration):
+                    raise
+                # A future cannot carry StopIteration, and the others would end the worker or its loop.
+                raise RuntimeError(f"the handler raised {type(error).__name__}") from error
             if inspect.iscoroutine(result):
                 raise TypeError("an async handler needs synod.aio.Client")
             return result
@@ -384,9 +387,6 @@ class Client:
 def _result_of(function: Callable[..., object], *arguments: object) -> object:
     try:
         return function(*arguments)
-    except Exception as error:  # noqa: BLE001
-        return Raised(error)
-    except BaseException as error:
-        if not is_interruption(error):
-            raise
-        return None  # The run knows why, and reports no result.
+    except BaseException as error:  # noqa: BLE001
+        # The run knows the reason for an interruption, and reports no result.
+        return None if is_interruption(error) else Raised(error)

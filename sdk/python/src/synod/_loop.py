@@ -4,8 +4,10 @@ import asyncio
 import functools
 import os
 import selectors
+import socket
 import threading
 from collections.abc import Callable, Coroutine
+from concurrent.futures import Future
 from typing import Any, Concatenate
 
 from .aio._inline import run_inline
@@ -14,11 +16,28 @@ from .aio._inline import run_inline
 _loops: dict[int, asyncio.AbstractEventLoop] = {}
 
 
+class _Loop(asyncio.SelectorEventLoop):
+    """Resolves names on plain threads. The default executor refuses work once the main thread has ended."""
+
+    async def getaddrinfo(self, *arguments: Any, **options: Any) -> Any:
+        addresses: Future[object] = Future()
+
+        def resolve() -> None:
+            if addresses.set_running_or_notify_cancel():
+                try:
+                    addresses.set_result(socket.getaddrinfo(*arguments, **options))
+                except Exception as error:  # noqa: BLE001
+                    addresses.set_exception(error)
+
+        threading.Thread(target=resolve, name="synod-resolver", daemon=True).start()
+        return await asyncio.wrap_future(addresses)
+
+
 def background_loop() -> asyncio.AbstractEventLoop:
     pid = os.getpid()
     if pid not in _loops:
         # Unlike epoll, poll has no state in the kernel that a forked child would share.
-        loop = asyncio.SelectorEventLoop(getattr(selectors, "PollSelector", selectors.SelectSelector)())
+        loop = _Loop(getattr(selectors, "PollSelector", selectors.SelectSelector)())
         if _loops.setdefault(pid, loop) is loop:
             threading.Thread(target=loop.run_forever, name="synod", daemon=True).start()
         else:

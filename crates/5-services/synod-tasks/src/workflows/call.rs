@@ -79,6 +79,8 @@ pub enum Action {
         name: String,
         event: Event,
         timeout_ms: Option<u64>,
+        /// A finished step that the function has not reached yet, if there is any.
+        unreached: Option<String>,
     },
     Child {
         name: String,

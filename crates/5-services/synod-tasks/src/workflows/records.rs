@@ -158,7 +158,10 @@ pub(super) struct RunRecord {
     pub active_ms: u64,
     /// The last step, if that has failed.
     pub failed_step: Option<String>,
-    /// A run is canceled once, so a repeated request does not interrupt its compensation.
+    /// The only wait that a cancellation may end. It is the last one that the function has reported after all
+    /// its finished steps, or the one that a forced retry is to cancel.
+    pub cancelable_wait: Option<String>,
+    /// A wait has ended with a cancellation, so a repeated request must not interrupt the compensation.
     pub was_canceled: bool,
     /// Some of its rows have been deleted.
     pub is_expired: bool,

@@ -176,7 +176,8 @@ impl Run {
         timeout: Option<Duration>,
     ) -> Option<Outcome> {
         let timeout_ms = timeout.map(milliseconds);
-        self.once(name, Action::Wait { name: name.into(), event, timeout_ms }).await
+        let unreached = self.stored.keys().next().cloned();
+        self.once(name, Action::Wait { name: name.into(), event, timeout_ms, unreached }).await
     }
 
     async fn once(&mut self, name: &str, action: Action) -> Option<Outcome> {

@@ -78,7 +78,9 @@ class Run:
                 scope, result = Scope(self._transport), None
                 try:
                     result = await function(scope)
-                except Exception as error:  # noqa: BLE001
+                except BaseException as error:
+                    if not is_failure(error):
+                        raise
                     result = Raised(error)
                 outcome = await self._report(name, scope, result, options, conflicts)
                 conflicts += 1
@@ -213,6 +215,8 @@ class Run:
 
     async def _once(self, action: str, name: str, **fields: object) -> Any:
         await self._store_cause(name)
+        if action == "wait":  # A wait that changed code has put before a stored step takes no cancellation.
+            fields |= given(unreached=next(iter(self._stored), None))
         with self._refusing_cancellation(name):
             outcome = self._begin(name) or await self._outcome(action, name=name, **fields)
         return self._value_of(name, outcome)
@@ -233,7 +237,8 @@ class Run:
         if isinstance(result, Raised):
             log.warning("step %s of run %s failed", name, self.id, exc_info=result.error)
             scope._steps.clear()
-            ending: Fields = {"error": _printable(str(result))}
+            causes = "; ".join(str(Raised(each)) for each in errors or [result.error])
+            ending: Fields = {"error": _printable(causes)}
             ending |= {"attempts": 1} if any(isinstance(each, PermanentFailure) for each in errors) else {}
         else:
             ending = {"result": result}
@@ -288,11 +293,19 @@ class Child:
 class Raised:
     """Stands for the result of a function that has raised an exception."""
 
-    def __init__(self, error: Exception) -> None:
+    def __init__(self, error: BaseException) -> None:
         self.error = error
 
     def __str__(self) -> str:
         return f"{type(self.error).__name__}: {self.error}"
+
+
+def is_failure(error: BaseException) -> bool:
+    """Whether a coroutine has failed. It may also get `CancelledError` from something that it awaits."""
+    if isinstance(error, asyncio.CancelledError):
+        current = asyncio.current_task()
+        return not (current and current.cancelling())
+    return isinstance(error, Exception | SystemExit)
 
 
 def is_interruption(error: BaseException) -> bool:

@@ -11,7 +11,7 @@ from urllib.parse import urlencode
 from .._encoding import Fields, given, path, plain, to_json
 from .._errors import RunCanceled, RunFailed
 from ._queues import Queue
-from ._run import Raised, Run, is_interruption
+from ._run import Raised, Run, is_failure, is_interruption
 from ._transport import Effect, Transport, polls
 from ._worker import Task
 
@@ -135,10 +135,10 @@ class Workflows:
                 function, result = function_of(run, functions), None
                 try:
                     result = await function(run, json.loads(run._resumed["payload"]))
-                except Exception as error:  # noqa: BLE001
-                    result = Raised(error)
                 except BaseException as error:
-                    if not is_interruption(error):  # The run knows the reason for an interruption.
+                    if is_failure(error):
+                        result = Raised(error)
+                    elif not is_interruption(error):  # The run knows the reason for an interruption.
                         raise
                 # The function's cleanup may have replaced the worker's cancellation with another exception.
                 if (current := asyncio.current_task()) and current.cancelling():

@@ -6,10 +6,10 @@ use super::Result;
 use super::turns::shortened;
 use crate::completion::WORKER_LOST;
 use crate::record::TaskRecord;
-use crate::workflows::call::{Event, OUTAGE, Reply, Resumed, invalid};
+use crate::workflows::call::{Event, OUTAGE, Reply, Resumed};
 use crate::workflows::records::{
-    Outcome, RunRecord, RunState, Stall, Step, StepKind, TaskPurpose, payload_key, run_key,
-    signal_key, step_key,
+    Outcome, RunRecord, RunState, Stall, StepKind, TaskPurpose, payload_key, run_key, signal_key,
+    step_key,
 };
 use crate::workflows::rows::Rows;
 
@@ -101,16 +101,9 @@ pub fn cancel(rows: &mut Rows, id: &str, force: bool) -> Result<Reply> {
         RunState::Failed => return Ok(Reply::TooLate),
         _ if run.was_canceled => return Ok(Reply::Done),
         RunState::Running | RunState::Waiting => {
-            run.was_canceled = true;
-            // The outcome is stored now, so that a wait which changed code has added cannot take it.
-            if let Some(name) = run.info.step.clone().filter(|_| run.awaited.is_some()) {
-                let key = step_key(id, &name);
-                let missing = || invalid(format!("the row {key:?} is missing"));
-                let wait: Step = rows.get(&key)?.ok_or_else(missing)?;
-                run.end_step(rows, Step { outcome: Outcome::Canceled, ..wait });
+            run.info.canceling = true;
+            if run.awaited.is_some() {
                 run.wake(rows);
-            } else {
-                run.info.canceling = true;
             }
         }
     }
@@ -137,6 +130,8 @@ pub fn retry(rows: &mut Rows, id: &str, force: bool) -> Result<Reply> {
             }
             (run.info.error, run.is_joined, run.must_reach_steps) = (None, false, !force);
             run.setback.take_if(|_| force);
+            // The function may now skip the wait that was canceled, so a new request must count.
+            run.was_canceled &= !force;
             run.tell_parent(rows, &Outcome::Pending)?;
         }
         RunState::Waiting => {}

@@ -31,19 +31,13 @@ pub fn act(
             run.end(rows, outcome.clone())?;
             return rows.save(&run).map(|()| Reply::Suspended);
         }
-        Action::Abort(error) => {
-            run.go_on();
-            run.end(rows, Outcome::Failed { error: error.clone() })?;
-            return rows.save(&run).map(|()| Reply::Suspended);
-        }
+        Action::Abort(error) => return abort(rows, run, error.clone()),
         Action::Skip(name) => {
             let error = format!(
                 "the function has skipped the finished step {name:?}, so it may go on from undone steps; \
                  start a new run, or go on anyway with `synod workflows retry --force`"
             );
-            run.go_on();
-            run.end(rows, Outcome::Failed { error })?;
-            return rows.save(&run).map(|()| Reply::Suspended);
+            return abort(rows, run, error);
         }
     };
     // The limit must not be the outcome of a join, where it would look like the child's failure.
@@ -65,12 +59,23 @@ pub fn act(
         Action::Step { result: Err(error), retries, .. } => {
             fail_attempt(&mut step, error, *retries, rows.now_ms)
         }
-        Action::Wait { event, timeout_ms, .. } => {
+        Action::Wait { event, timeout_ms, unreached, .. } => {
             if is_new {
                 step.until_ms = timeout_ms.map(|timeout_ms| rows.now_ms.saturating_add(timeout_ms));
             }
             awaited = Some(event.clone());
-            wait(rows, &mut run, event, step.until_ms)?
+            if unreached.is_none() {
+                run.cancelable_wait = Some(name.clone());
+            }
+            let outcome = wait(rows, &mut run, event, &step)?;
+            // The step may still come, or changed code may have removed it. Only an operator knows which.
+            if let (Some(unreached), Outcome::Pending) = (unreached, &outcome)
+                && run.info.canceling
+            {
+                run.cancelable_wait = Some(name.clone());
+                return abort(rows, run, early_cancellation(name, unreached));
+            }
+            outcome
         }
         Action::Child { workflow, payload, .. } => {
             start_child(rows, &run, name, workflow, payload)?
@@ -94,6 +99,20 @@ pub fn act(
     rows.save(&run).map(|()| reply)
 }
 
+fn abort(rows: &mut Rows, mut run: RunRecord, error: String) -> Result<Reply> {
+    run.go_on();
+    run.end(rows, Outcome::Failed { error })?;
+    rows.save(&run).map(|()| Reply::Suspended)
+}
+
+fn early_cancellation(wait: &str, unreached: &str) -> String {
+    format!(
+        "the function waits in {wait:?} without having reached the finished step {unreached:?}, so the \
+         cancellation might not undo that step; retry the run with the earlier code, or cancel that wait \
+         anyway with `synod workflows retry --force`"
+    )
+}
+
 fn fail_attempt(step: &mut Step, error: &str, retries: Retries, now_ms: u64) -> Outcome {
     step.failures = step.failures.saturating_add(1);
     step.until_ms = retries.pause_ms(step.failures).map(|pause_ms| now_ms.saturating_add(pause_ms));
@@ -105,16 +124,12 @@ fn fail_attempt(step: &mut Step, error: &str, retries: Retries, now_ms: u64) -> 
 }
 
 /// An event that has come wins over the timeout, however late the worker is.
-fn wait(
-    rows: &mut Rows,
-    run: &mut RunRecord,
-    event: &Event,
-    until_ms: Option<u64>,
-) -> Result<Outcome> {
-    if std::mem::take(&mut run.info.canceling) {
+fn wait(rows: &mut Rows, run: &mut RunRecord, event: &Event, step: &Step) -> Result<Outcome> {
+    if run.info.canceling && run.cancelable_wait.as_ref() == Some(&step.name) {
+        (run.info.canceling, run.was_canceled) = (false, true);
         return Ok(Outcome::Canceled);
     }
-    let is_due = until_ms.is_some_and(|until_ms| until_ms <= rows.now_ms);
+    let is_due = step.until_ms.is_some_and(|until_ms| until_ms <= rows.now_ms);
     let outcome = match event {
         Event::Time if is_due => Outcome::Succeeded { result: "null".into() },
         Event::Time => Outcome::Pending,

@@ -98,7 +98,18 @@ fn step(name: &str, result: std::result::Result<&str, &str>, attempts: u32) -> A
 }
 
 fn receive(name: &str) -> Action {
-    Action::Wait { name: name.into(), event: Event::Signal("go".into()), timeout_ms: Some(500) }
+    Action::Wait {
+        name: name.into(),
+        event: Event::Signal("go".into()),
+        timeout_ms: Some(500),
+        unreached: None,
+    }
+}
+
+/// A sleep that the function begins without having reached the finished step `hold`.
+fn early_sleep(name: &str, duration_ms: u64) -> Action {
+    let (timeout_ms, unreached) = (Some(duration_ms), Some("hold".into()));
+    Action::Wait { name: name.into(), event: Event::Time, timeout_ms, unreached }
 }
 
 /// Starts a child of the run `r`, and returns its ID and the action that joins it.
@@ -109,7 +120,7 @@ fn start_child(world: &mut World, turn: u64, name: &str) -> (String, Action) {
     };
     let id: String = serde_json::from_str(&result).unwrap();
     let (name, event) = (format!("{name}:result"), Event::Child(id.clone()));
-    (id, Action::Wait { name, event, timeout_ms: None })
+    (id, Action::Wait { name, event, timeout_ms: None, unreached: None })
 }
 
 fn succeeded(result: &str) -> Reply {
@@ -391,14 +402,54 @@ fn required(world: &mut World) -> Vec<String> {
 }
 
 #[test]
-fn a_cancellation_goes_to_the_wait_in_which_the_run_is_and_not_to_a_new_one() {
+fn a_cancellation_passes_added_steps_and_waits_and_survives_a_renamed_wait() {
+    let failed_attempt = step("mail", Err("no"), 2);
+    for (last, is_signaled) in
+        [(receive("paid"), false), (receive("paid"), true), (failed_attempt, false)]
+    {
+        for name in ["paid", "renamed"] {
+            let (mut world, turn) = World::with_run();
+            world.act("r", turn, &step("hold", Ok("1"), 1));
+            assert_eq!(world.act("r", turn, &last), Reply::Suspended);
+            if is_signaled {
+                world.signal("1");
+            }
+            world.apply(|rows| cancel(rows, "r", false));
+            assert_eq!(required(&mut world), [""; 0]);
+            let turn = world.run("r").turn;
+            assert_eq!(world.act("r", turn, &step("audit", Ok("1"), 1)), succeeded("1"));
+            assert_eq!(world.act("r", turn, &early_sleep("added", 0)), succeeded("null"));
+            assert_eq!(world.act("r", turn, &receive(name)), Reply::Stored(Outcome::Canceled));
+            assert_eq!(world.act("r", turn, &receive("refund")), Reply::Suspended);
+        }
+    }
+}
+
+#[test]
+fn a_cancellation_ends_the_wait_that_a_run_had_begun_before_a_step_was_removed() {
     let (mut world, turn) = World::with_run();
-    world.act("r", turn, &receive("paid"));
+    world.act("r", turn, &step("hold", Ok("1"), 1));
+    let (event, timeout_ms) = (Event::Time, Some(500));
+    world.act("r", turn, &Action::Wait { name: "a".into(), event, timeout_ms, unreached: None });
     world.apply(|rows| cancel(rows, "r", false));
-    assert_eq!(required(&mut world), ["paid"]);
-    let turn = world.run("r").turn;
-    assert_eq!(world.act("r", turn, &receive("paid")), Reply::Stored(Outcome::Canceled));
-    assert_eq!(world.act("r", turn, &receive("new")), Reply::Suspended);
+    let turn = world.resume("r");
+    assert_eq!(world.act("r", turn, &early_sleep("a", 500)), Reply::Stored(Outcome::Canceled));
+}
+
+#[test]
+fn a_canceled_run_that_would_wait_before_a_finished_step_fails_and_keeps_its_cancellation() {
+    for (force, next) in [(true, early_sleep("added", 500)), (false, receive("paid"))] {
+        let (mut world, turn) = World::with_run();
+        world.act("r", turn, &step("hold", Ok("1"), 1));
+        assert_eq!(world.act("r", turn, &early_sleep("added", 500)), Reply::Suspended);
+        world.apply(|rows| cancel(rows, "r", false));
+        let turn = world.resume("r");
+        assert_eq!(world.act("r", turn, &early_sleep("added", 500)), Reply::Suspended);
+        assert!(world.run("r").info.error.unwrap().contains("finished step \"hold\""));
+        assert_eq!(world.apply(|rows| retry(rows, "r", force)), Reply::Done);
+        let turn = world.resume("r");
+        assert_eq!(world.act("r", turn, &next), Reply::Stored(Outcome::Canceled));
+    }
 }
 
 #[test]
@@ -423,6 +474,9 @@ fn changed_code_must_reach_the_wait_that_was_canceled_until_a_forced_retry() {
     assert_eq!(world.apply(|rows| cancel(rows, "r", false)), Reply::TooLate);
     world.apply(|rows| retry(rows, "r", true));
     assert_eq!(required(&mut world), [""; 0]);
+    world.apply(|rows| cancel(rows, "r", false));
+    let turn = world.resume("r");
+    assert_eq!(world.act("r", turn, &receive("b")), Reply::Stored(Outcome::Canceled));
 }
 
 #[test]

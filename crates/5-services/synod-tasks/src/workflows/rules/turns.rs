@@ -31,6 +31,7 @@ impl RunRecord {
             stall: None,
             active_ms: rows.now_ms,
             failed_step: None,
+            cancelable_wait: None,
             was_canceled: false,
             is_expired: false,
         }

@@ -92,6 +92,7 @@ pub(super) struct Wait {
     signal: Option<String>,
     child: Option<String>,
     timeout_seconds: Option<Seconds>,
+    unreached: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -184,9 +185,8 @@ pub(super) async fn wait(RunRequest(target, body): RunRequest<Wait>) -> Answer {
         _ => return Err(ApiError::invalid("give either `signal` or `child`")),
     };
     let timeout_ms = body.timeout_seconds.map(milliseconds);
-    target
-        .act(body.turn, body.known_steps, Action::Wait { name: body.name, event, timeout_ms })
-        .await
+    let action = Action::Wait { name: body.name, event, timeout_ms, unreached: body.unreached };
+    target.act(body.turn, body.known_steps, action).await
 }
 
 pub(super) async fn child(RunRequest(target, body): RunRequest<Child>) -> Answer {
