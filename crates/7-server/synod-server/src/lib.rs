@@ -16,6 +16,7 @@ mod extra_options;
 mod health;
 mod job_confinement;
 mod listeners;
+mod methods;
 mod metrics;
 mod node_loop;
 mod options;

@@ -6,7 +6,6 @@ use axum::Router;
 use axum::extract::{Request, State as Shared};
 use axum::http::StatusCode;
 use axum::response::Response;
-use axum::routing::post;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::gauge::ConstGauge;
@@ -22,6 +21,7 @@ use synod_protocol::{ApiGuard, Service, json_response};
 use super::FINDING_FILE;
 use super::decision::Decider;
 use super::record::{KEY, Record, State};
+use crate::methods::post;
 use crate::protocols::ServerContext;
 
 /// A POST promotes the cluster, and returns [`Promoted`].

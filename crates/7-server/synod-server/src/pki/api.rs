@@ -7,7 +7,6 @@ use axum::Router;
 use axum::extract::{Request, State};
 use axum::http::{Method, StatusCode};
 use axum::response::Response;
-use axum::routing::{get, post};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use synod_client::NodeHandle;
@@ -21,6 +20,7 @@ use tokio::sync::watch;
 
 use super::JoinTokens;
 use super::authority::{Ca, MAX_LIFETIME};
+use crate::methods::{get, post};
 use crate::protocols::ServerContext;
 
 #[derive(Clone)]
@@ -57,7 +57,7 @@ pub(crate) fn start(context: &ServerContext<'_>) -> Option<Service> {
         users: context.users.clone(),
     };
     let routes = Router::new()
-        .route("/synod/v1/join-tokens", get(answer).post(answer))
+        .route("/synod/v1/join-tokens", get(answer).merge(post(answer)))
         .route(CERTIFICATES_PATH, post(answer));
     Some(Service::new(routes.with_state(api)))
 }

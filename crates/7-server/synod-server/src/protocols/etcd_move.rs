@@ -5,7 +5,6 @@ use std::io;
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::Response;
-use axum::routing::post;
 use synod_api::etcd::Rejection;
 use synod_api::etcd::service::is_grpc;
 use synod_base::Wire;
@@ -20,6 +19,7 @@ use synod_state::kv::follow::{FOLLOW_PATH, FollowRefusal, FollowResult};
 use tonic::Status;
 
 use super::tables::permissions::caller;
+use crate::methods::post;
 
 pub(super) const PROTOCOL: Protocol = Protocol::new(start);
 

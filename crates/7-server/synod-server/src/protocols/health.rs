@@ -7,7 +7,6 @@ use axum::extract::{RawQuery, State};
 use axum::http::header::{ACCEPT, ALLOW, VARY};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
 use synod_api::etcd::{API_VERSION, CLUSTER_VERSION};
 use synod_client::NodeHandle;
 use synod_net::response::{JSON, respond, text};
@@ -16,6 +15,7 @@ use synod_protocol::Service;
 
 use super::ServerContext;
 use crate::health::{NodeHealth, StopCheck, Unhealthy};
+use crate::methods::get;
 use crate::metrics::{Format, Metrics};
 
 pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {

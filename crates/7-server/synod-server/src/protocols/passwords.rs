@@ -7,7 +7,6 @@ use std::sync::Arc;
 use axum::body::to_bytes;
 use axum::extract::{Request, State};
 use axum::http::{Method, StatusCode};
-use axum::routing::get;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use synod_api::etcd::Rejection;
@@ -23,6 +22,7 @@ use synod_tables::Router;
 use tokio::sync::watch;
 
 use super::quotas::failed;
+use crate::methods::{get, post};
 
 pub(super) const PROTOCOL: Protocol = Protocol::new(start);
 
@@ -52,7 +52,7 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
     let answer = |api: State<Arc<PasswordApi>>, request: Request| async move {
         json_response(api.serve(request).await)
     };
-    let routes = axum::Router::new().route("/synod/v1/passwords", get(answer).post(answer));
+    let routes = axum::Router::new().route("/synod/v1/passwords", get(answer).merge(post(answer)));
     Ok(Service::new(routes.with_state(api)))
 }
 

@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
-use axum::routing::get;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use synod_client::{Consistency, NodeHandle};
@@ -19,6 +18,8 @@ use synod_state::auth::{Access, AuthQuestion, Permission};
 use synod_state::kv::KeyRange;
 use synod_tables::{QuotaTarget, Router, TableError};
 use tokio::sync::watch;
+
+use crate::methods::{get, post};
 
 pub(super) const PROTOCOL: Protocol = Protocol::new(start);
 
@@ -59,7 +60,7 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
     let set = |api: State<Arc<QuotaApi>>, request: Request| async move {
         json_response(api.set(request).await)
     };
-    let routes = axum::Router::new().route("/synod/v1/quotas", get(list).post(set));
+    let routes = axum::Router::new().route("/synod/v1/quotas", get(list).merge(post(set)));
     Ok(Service::new(routes.with_state(api)))
 }
 

@@ -22,7 +22,6 @@ use axum::extract::{Request, State};
 use axum::http::header::{ALLOW, CONTENT_SECURITY_POLICY, LOCATION, X_CONTENT_TYPE_OPTIONS};
 use axum::http::{HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
-use axum::routing::any;
 use synod_api::consul::services::{CatalogScope, CheckFinder};
 use synod_api::consul::store::{KvScope, KvState, keys};
 use synod_api::consul::{ApiError, Endpoint, Reply, clean_path};
@@ -39,6 +38,7 @@ use synod_protocol::{Context, DefaultPort, Listener, Protocol, Service, Sockets}
 use tokio::sync::watch;
 
 use super::directory::{Directory, SETTINGS};
+use crate::methods::any;
 use blocking::BlockingQueries;
 use call::Call;
 use response_cache::ResponseCache;

@@ -19,7 +19,6 @@ use std::io;
 
 use axum::Router;
 use axum::extract::Request;
-use axum::routing::{get, post, put};
 use synod_client::Embedded;
 use synod_client::channel::Channel;
 use synod_protocol::objects::Objects;
@@ -27,6 +26,7 @@ use synod_protocol::{Context, Protocol, Service, Sockets};
 use synod_tasks::Queue;
 
 use super::http_api::Callers;
+use crate::methods::{delete, get, post, put};
 use handles::Handles;
 
 pub(super) const PROTOCOL: Protocol = Protocol::new(start);
@@ -40,28 +40,34 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
         channels: Handles::new(),
     };
     // A task's ID may be `take` or `claim`, so those paths have its methods too.
-    let task = || get(tasks::find).put(workers::end).delete(tasks::cancel);
+    let task = || get(tasks::find).merge(put(workers::end)).merge(delete(tasks::cancel));
     let routes = Router::new()
         .route("/synod/v1/ids", post(ids::next))
-        .route("/synod/v1/counters/{*name}", get(counters::value).post(counters::change))
+        .route("/synod/v1/counters/{*name}", get(counters::value).merge(post(counters::change)))
         .route("/synod/v1/leases", post(leases::grant))
-        .route("/synod/v1/leases/{lease}", put(leases::renew).delete(leases::revoke))
-        .route("/synod/v1/locks/{*name}", post(locks::take).put(locks::keep).delete(locks::release))
+        .route("/synod/v1/leases/{lease}", put(leases::renew).merge(delete(leases::revoke)))
+        .route(
+            "/synod/v1/locks/{*name}",
+            post(locks::take).merge(put(locks::keep)).merge(delete(locks::release)),
+        )
         .route("/synod/v1/channels/{name}", put(channels::create))
         .route("/synod/v1/channels/{name}/send", post(channels::send))
         .route("/synod/v1/channels/{name}/receive", post(channels::receive))
         .route("/synod/v1/channels/{name}/close", post(channels::close))
-        .route("/synod/v1/tasks/{queue}", get(tasks::status).post(tasks::submit))
-        .route("/synod/v1/tasks/{queue}/batch", task().post(tasks::submit_batch))
-        .route("/synod/v1/tasks/{queue}/take", task().post(workers::take))
-        .route("/synod/v1/tasks/{queue}/claim", task().post(workers::claim))
-        .route("/synod/v1/tasks/{queue}/finish", task().post(workers::finish))
-        .route("/synod/v1/tasks/{queue}/check", task().post(workers::check))
+        .route("/synod/v1/tasks/{queue}", get(tasks::status).merge(post(tasks::submit)))
+        .route("/synod/v1/tasks/{queue}/batch", task().merge(post(tasks::submit_batch)))
+        .route("/synod/v1/tasks/{queue}/take", task().merge(post(workers::take)))
+        .route("/synod/v1/tasks/{queue}/claim", task().merge(post(workers::claim)))
+        .route("/synod/v1/tasks/{queue}/finish", task().merge(post(workers::finish)))
+        .route("/synod/v1/tasks/{queue}/check", task().merge(post(workers::check)))
         .route("/synod/v1/tasks/{queue}/{id}", task())
         .route("/synod/v1/tasks/{queue}/{id}/heartbeat", post(workers::heartbeat))
         .route("/synod/v1/tasks/{queue}/{id}/retry", post(tasks::retry))
         .route("/synod/v1/schedules/{queue}", get(schedules::list))
-        .route("/synod/v1/schedules/{queue}/{id}", put(schedules::set).delete(schedules::remove))
+        .route(
+            "/synod/v1/schedules/{queue}/{id}",
+            put(schedules::set).merge(delete(schedules::remove)),
+        )
         .with_state(api);
     let service = Service::new(context.apis.count_http("coordination", routes, may_wait));
     Ok(queue_moves::add_to(queue_metrics::add_to(service, context), context))

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use axum::extract::{Path, Request, State};
 use axum::http::StatusCode;
 use axum::response::Response;
-use axum::routing::get;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use synod_feeds::{FEEDS_PATH, Relay};
@@ -15,6 +14,7 @@ use synod_protocol::{ApiGuard, Context, json_response};
 use synod_tables::{FeedSettings, FeedSource, Router, ValueFormat};
 
 use super::ACCESS_KEY;
+use crate::methods::{get, post};
 use crate::protocols::quotas::failed;
 
 struct FeedApi {
@@ -48,7 +48,7 @@ pub(super) fn routes(context: &Context, relay: Arc<Relay>) -> axum::Router {
         json_response(api.change(request).await)
     };
     axum::Router::new()
-        .route(FEEDS_PATH, get(list).post(change))
+        .route(FEEDS_PATH, get(list).merge(post(change)))
         .route(&format!("{FEEDS_PATH}/{{name}}"), get(list))
         .with_state(Arc::new(api))
 }

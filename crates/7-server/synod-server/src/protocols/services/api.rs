@@ -6,7 +6,6 @@ use std::sync::Arc;
 use axum::Router;
 use axum::extract::Request;
 use axum::http::StatusCode;
-use axum::routing::{get, post, put};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use synod_base::LeaseId;
@@ -16,6 +15,7 @@ use synod_protocol::Context;
 use synod_registry::{Instance, InstanceRecord, Registry, RegistryError, keys};
 use tokio::sync::watch;
 
+use crate::methods::{delete, get, post, put};
 use crate::protocols::http_api::{
     Answer, ApiError, ApiRequest, Call, Callers, Lease, Seconds, done,
 };
@@ -48,8 +48,8 @@ pub(super) fn routes(context: &Context) -> Router {
     let routes = Router::new()
         .route("/synod/v1/services", get(list))
         .route("/synod/v1/services/{service}", get(instances))
-        .route("/synod/v1/services/{service}/{id}", put(register).delete(deregister))
-        .route("/synod/v1/services/{service}/{id}/drain", post(drain).delete(resume))
+        .route("/synod/v1/services/{service}/{id}", put(register).merge(delete(deregister)))
+        .route("/synod/v1/services/{service}/{id}/drain", post(drain).merge(delete(resume)))
         .with_state(Arc::new(Callers::new(context)));
     context.apis.count_http("coordination", routes, |request: &Request| request.method() == "POST")
 }

@@ -15,7 +15,6 @@ mod workflows;
 use std::io;
 use std::sync::Arc;
 
-use axum::routing::post;
 use synod_client::NodeHandle;
 use synod_net::auth::AuthSnapshot;
 use synod_net::auth::logins::Logins;
@@ -27,6 +26,8 @@ use tokio::sync::watch;
 pub(super) use healing::healing;
 use healing::{Events, SETTINGS};
 use metered::MeteredRouter;
+
+use crate::methods::post;
 
 pub(super) const PROTOCOL: Protocol = Protocol { settings: SETTINGS, ..Protocol::new(start) };
 

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
-use axum::routing::get;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use synod_api::etcd::Rejection;
@@ -24,6 +23,7 @@ use synod_tables::{MAX_PARTITIONS, QuotaTarget, TableError, Team, TeamReport, Te
 use tokio::time::{Instant, sleep};
 
 use super::Teams;
+use crate::methods::{get, post};
 use crate::protocols::quotas::failed;
 use crate::protocols::tls_keys::validity_of_identities;
 
@@ -53,7 +53,9 @@ pub(super) fn routes(context: &Context, teams: Arc<Teams>) -> axum::Router {
     let change = |api: State<Arc<TeamApi>>, request: Request| async move {
         json_response(api.change(request).await)
     };
-    axum::Router::new().route("/synod/v1/teams", get(list).post(change)).with_state(Arc::new(api))
+    axum::Router::new()
+        .route("/synod/v1/teams", get(list).merge(post(change)))
+        .with_state(Arc::new(api))
 }
 
 /// A team's members see it, and so does whoever may read all of Synod's own keys.

@@ -9,7 +9,6 @@ use axum::body::to_bytes;
 use axum::extract::{Request, State};
 use axum::http::{Method, StatusCode};
 use axum::response::Response;
-use axum::routing::{get, post};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
@@ -31,6 +30,7 @@ use synod_state::kv::{KeyRange, PutRequest};
 
 use super::authority::{Authority, PublicKey};
 use super::table::KeyTable;
+use crate::methods::{get, post};
 
 pub(crate) const PROTOCOL: Protocol = Protocol::new(start);
 
@@ -57,7 +57,7 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
         outside: context.outside(),
     };
     let routes = Router::new()
-        .route(MESH_PATH, get(answer).post(answer))
+        .route(MESH_PATH, get(answer).merge(post(answer)))
         .route(IDENTITIES_PATH, post(answer))
         .route(ACME_SECRETS_PATH, post(answer));
     Ok(Service::new(routes.with_state(api)))

@@ -8,12 +8,12 @@ mod produce;
 use std::io;
 
 use axum::Router;
-use axum::routing::{get, post};
 use synod_kafka_server::TopicAccess;
 use synod_protocol::{Context, Protocol, Service, Sockets};
 use synod_topics::TopicClient;
 
 use super::http_api::{Call, Callers};
+use crate::methods::{delete, get, post, put};
 
 pub(super) const PROTOCOL: Protocol = Protocol::new(start);
 
@@ -24,13 +24,13 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
         .route("/synod/v1/topics", get(admin::list))
         .route(
             "/synod/v1/topics/{topic}",
-            get(admin::describe).put(admin::create).delete(admin::delete),
+            get(admin::describe).merge(put(admin::create)).merge(delete(admin::delete)),
         )
         .route("/synod/v1/topics/{topic}/records", post(produce::produce))
         .route("/synod/v1/topics/{topic}/consume", post(consume::consume))
         .route(
             "/synod/v1/topics/{topic}/groups/{group}",
-            get(consume::committed).put(consume::commit),
+            get(consume::committed).merge(put(consume::commit)),
         );
     Ok(Service::new(routes.with_state(TopicApi { callers: Callers::new(context), access })))
 }

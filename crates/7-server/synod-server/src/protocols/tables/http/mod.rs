@@ -12,7 +12,6 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::{FromRequest, FromRequestParts, Path, Request};
-use axum::routing::{get, post};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use synod_api::etcd::service::Sender;
@@ -21,13 +20,16 @@ use synod_node::Identity;
 use synod_tables::{Ask, Key, Reply};
 
 use super::{TableApi, permissions};
+use crate::methods::{delete, get, patch, post, put};
 use crate::protocols::http_api::{Answer, ApiError, Format, Traceparent, read_body, to_response};
 
 pub(super) fn routes() -> Router<Arc<TableApi>> {
-    let table =
-        get(catalog::describe).put(catalog::create).patch(catalog::alter).delete(catalog::remove);
-    let row = get(rows::get).put(rows::put).delete(rows::delete);
-    let index = get(indexes::describe).put(indexes::create).delete(indexes::remove);
+    let table = get(catalog::describe)
+        .merge(put(catalog::create))
+        .merge(patch(catalog::alter))
+        .merge(delete(catalog::remove));
+    let row = get(rows::get).merge(put(rows::put)).merge(delete(rows::delete));
+    let index = get(indexes::describe).merge(put(indexes::create)).merge(delete(indexes::remove));
     Router::new()
         .route("/synod/v1/tables", get(catalog::list))
         .route("/synod/v1/tables/{table}", table)
@@ -41,7 +43,7 @@ pub(super) fn routes() -> Router<Arc<TableApi>> {
         .route("/synod/v1/tables/{table}/indexes/{index}/rows", get(indexes::scan))
         .route("/synod/v1/tables/{table}/txn", post(txn::transact))
         .route("/synod/v1/txn", post(txn::transact))
-        .route("/synod/v1/workflows/{queue}", get(workflows::list).post(workflows::start))
+        .route("/synod/v1/workflows/{queue}", get(workflows::list).merge(post(workflows::start)))
         .route("/synod/v1/workflows/{queue}/{id}", get(workflows::describe))
         .route("/synod/v1/workflows/{queue}/{id}/result", post(workflows::result))
         .route("/synod/v1/workflows/{queue}/{id}/signal", post(workflows::signal))
