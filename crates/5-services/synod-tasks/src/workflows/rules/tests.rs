@@ -420,7 +420,9 @@ fn a_cancellation_passes_added_steps_and_waits_and_survives_a_renamed_wait() {
             assert_eq!(world.act("r", turn, &step("audit", Ok("1"), 1)), succeeded("1"));
             assert_eq!(world.act("r", turn, &early_sleep("added", 0)), succeeded("null"));
             assert_eq!(world.act("r", turn, &receive(name)), Reply::Stored(Outcome::Canceled));
-            assert_eq!(world.act("r", turn, &receive("refund")), Reply::Suspended);
+            // The canceled wait has left the signal for the compensation.
+            let refund = if is_signaled { succeeded("1") } else { Reply::Suspended };
+            assert_eq!(world.act("r", turn, &receive("refund")), refund);
         }
     }
 }
