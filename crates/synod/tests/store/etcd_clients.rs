@@ -59,7 +59,7 @@ fn all_holds(language: &str, has_library: bool, mut program: Command) {
     }
     let folder = TempDir::new().unwrap();
     let authority = Authority::new("authority", folder.path());
-    let server = authority.sign("server", &["127.0.0.1"]);
+    let server = authority.sign("server", &["127.0.0.1", "localhost"]);
     let mut node = Node::new("n1", folder.path());
     node.arguments =
         ["--cert", &server.certificate, "--key", &server.key].map(str::to_owned).to_vec();

@@ -11,7 +11,8 @@ const { Etcd3, EtcdLockFailedError, EtcdPermissionDeniedError } = require("etcd3
 const [host, authority] = process.argv.slice(2);
 const connect = () =>
   new Etcd3({
-    hosts: `https://${host}`,
+    // grpc-js passes the host as the TLS server name, and Node refuses an IP address there.
+    hosts: `https://${host.replace("127.0.0.1", "localhost")}`,
     credentials: { rootCertificate: readFileSync(authority) },
     auth: { username: "ann", password: "secret" },
   });
