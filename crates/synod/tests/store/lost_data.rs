@@ -2,7 +2,6 @@
 //! of data directories.
 
 use std::fs;
-use std::process::Command;
 
 use synod_resp::Reply;
 use synod_testkit::cluster::{Cluster, Node};
@@ -13,15 +12,13 @@ use synod_testkit::{TIMEOUT, refused, succeed, synod, wait_for};
 fn a_member_on_an_older_copy_does_not_return_the_reply_to_an_earlier_command() {
     let mut cluster = Nodes::start(3);
     cluster.create_table(1);
-    let (data, older) = (cluster.nodes[0].data(), cluster.folder().join("older"));
     cluster.kill(0);
-    assert!(Command::new("cp").arg("-a").args([&data, &older]).status().unwrap().success());
+    cluster.nodes[0].copy_files();
     cluster.restart(0);
     cluster.client(0).call_until_executed(&["SET", "earlier", "value"]);
     // A leader that kept running would notice the lost entries.
     (0..3).for_each(|node| cluster.kill(node));
-    fs::remove_dir_all(&data).unwrap();
-    fs::rename(&older, &data).unwrap();
+    cluster.nodes[0].roll_back_files();
     // Start numbers follow the clock in seconds.
     std::thread::sleep(std::time::Duration::from_secs(2));
     cluster.nodes[1].start();

@@ -1,5 +1,6 @@
 //! Servers of the real binary: one process per node, killed and started again at will.
 
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -85,6 +86,28 @@ impl Node {
     /// `kill -9`.
     pub fn kill(&mut self) {
         self.process.take().expect("it was started").kill();
+    }
+
+    /// Copies the data directory of a stopped node, and its `--wal-dir` if it has one.
+    pub fn copy_files(&self) {
+        for directory in self.directories() {
+            let mut copy = Command::new("cp");
+            copy.arg("-aT").arg(&directory).arg(directory.with_added_extension("older"));
+            assert!(copy.status().unwrap().success());
+        }
+    }
+
+    /// Replaces the files of a stopped node with the copy that [`Node::copy_files`] has made.
+    pub fn roll_back_files(&self) {
+        for directory in self.directories() {
+            fs::remove_dir_all(&directory).unwrap();
+            fs::rename(directory.with_added_extension("older"), &directory).unwrap();
+        }
+    }
+
+    fn directories(&self) -> Vec<PathBuf> {
+        let wal_dir = fs::read_link(self.data().join("wal")).ok();
+        std::iter::once(self.data()).chain(wal_dir).collect()
     }
 }
 

@@ -1,7 +1,6 @@
 //! Links through failovers, new addresses and prefixes, removal, restore and recovery.
 
 use std::fs;
-use std::process::Command;
 
 use synod_testkit::{TIMEOUT, http, succeed, wait_for};
 
@@ -210,14 +209,13 @@ fn restart_and_relink(edge: &mut Site, hub: &Site, merged: &str) {
 fn a_data_directory_that_was_rolled_back_does_not_replicate() {
     let hub = Site::hub(1);
     let mut edge = Site::dialing("edge", &hub.urls());
-    let (data, copy) = (edge.nodes.nodes[0].data(), edge.nodes.folder().join("copy"));
     edge.nodes.kill(0);
-    assert!(Command::new("cp").arg("-r").args([&data, &copy]).status().unwrap().success());
+    edge.nodes.nodes[0].copy_files();
     edge.nodes.restart(0);
     edge.redis("INCR m:n");
     hub.wait_for_value("m:n", "1");
     edge.nodes.kill(0);
-    fs::remove_dir_all(&data).and_then(|()| fs::rename(copy, &data)).unwrap();
+    edge.nodes.nodes[0].roll_back_files();
     edge.nodes.restart(0);
     edge.redis("INCRBY m:n 5");
     edge.wait_for_error("replaced by an older copy");

@@ -1,7 +1,6 @@
 //! Incremental and encrypted backups, and restoring one table, topic or directory from them.
 
 use std::fs;
-use std::process::Command;
 use std::time::Duration;
 
 use synod_files::Files;
@@ -140,18 +139,16 @@ fn a_schedule_continues_the_backups_of_a_cluster_whose_segment_now_has_other_rec
         node.wait_ready();
     };
     op.ensure("topics create t", "exists");
-    let empty = op.cluster.folder().join("empty");
     let node = &mut op.cluster.nodes[0];
     node.kill();
-    assert!(Command::new("cp").arg("-a").arg(node.data()).arg(&empty).status().unwrap().success());
+    node.copy_files();
     restart(node);
     fill(&op.endpoints, 1000);
     op.run(&format!("backup create {saved} --incremental --key-file {key}"));
 
     let node = &mut op.cluster.nodes[0];
     node.kill();
-    fs::remove_dir_all(node.data()).unwrap();
-    fs::rename(&empty, node.data()).unwrap();
+    node.roll_back_files();
     restart(node);
     let expected = fill(&op.endpoints, 2000);
     node.kill();
