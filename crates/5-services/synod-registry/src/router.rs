@@ -16,17 +16,19 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use synod_base::{LeaseId, teams};
 use synod_client::background::LoopStatus;
+use synod_client::kv::Backend;
 use synod_client::session::grant_control_lease;
-use synod_client::{Advice, ClientError, Consistency, Kv};
-use synod_request::RequestError;
+use synod_client::{Advice, ClientError, Consistency, Embedded, Kv, NodeHandle};
+use synod_request::auth::{Access, AuthQuestion, AuthRefusal, Permission};
 use synod_request::kv::{DeleteRangeRequest, KeyRange, PutRequest, RangeRequest};
+use synod_request::{Identity, RequestError};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::catalog::{Catalog, View};
 use crate::error::RegistryError;
 use crate::instance_record::InstanceRecord;
-use crate::keys;
 use crate::registry::Registry;
+use crate::{keys, users_call};
 
 /// The routing state that a [`Router`] reports.
 pub trait Routes: Send + Sync {
@@ -147,18 +149,74 @@ impl<K: Kv> Registry<K> {
         }
     }
 
-    /// The routers that have not yet released a draining instance.
+    /// The routers that have not yet released a draining instance. One entry stands for all whose status the
+    /// user may not read.
     pub async fn users_of(&self, service: &str, id: &str) -> Result<Vec<String>, RegistryError> {
+        if let Some(Backend::Remote(remote)) = self.kv.backend()
+            && let Some(routers) = Box::pin(users_call::ask(remote, service, id)).await?
+        {
+            return Ok(routers);
+        }
+        self.read_users(service, id).await
+    }
+
+    pub(crate) async fn read_users(
+        &self,
+        service: &str,
+        id: &str,
+    ) -> Result<Vec<String>, RegistryError> {
+        // These two reads check the user's rights on the service.
         let record = self.registered(service, id).await?;
         if record.draining.is_none() {
             return Err(RegistryError::NotDraining { id: id.to_owned() });
         }
-        let mut statuses = self.routers(None).await?;
-        statuses.extend(self.routers(Some(service)).await?);
+        let of_service = self.routers(Some(service)).await?;
         let (key, revision) = release_of(&record);
-        statuses
-            .retain(|status| status.released.get(&key).is_none_or(|released| *released < revision));
-        Ok(statuses.into_iter().map(|status| status.name).collect())
+        let uses = |status: &RouterStatus| {
+            status.released.get(&key).is_none_or(|released| *released < revision)
+        };
+        let of_all = KeyRange::prefix(keys::router("", ""));
+        let mut statuses = match self.kv.backend() {
+            Some(Backend::Node(user)) if !may_read(user, of_all.clone()).await? => {
+                Box::pin(redacted_statuses(user, of_all, &uses)).await?
+            }
+            _ => self.routers(None).await?,
+        };
+        statuses.extend(of_service);
+        Ok(statuses.into_iter().filter(uses).map(|status| status.name).collect())
+    }
+}
+
+/// Reads the wanted statuses with the node's rights. Those that `user` may not read become one, which has
+/// released nothing. The read is local, so it must follow the read of the instance on the same node.
+async fn redacted_statuses(
+    user: &NodeHandle,
+    range: KeyRange,
+    is_wanted: impl Fn(&RouterStatus) -> bool,
+) -> Result<Vec<RouterStatus>, ClientError> {
+    let node = Embedded::new(user.on_behalf_of(Identity::Node));
+    let request = RangeRequest { range, ..RangeRequest::default() };
+    let (_, found) = node.range(request, Consistency::Serializable).await?;
+    let (mut statuses, mut hidden) = (Vec::new(), None);
+    for stored in found.kvs {
+        let status = serde_json::from_slice::<RouterStatus>(&stored.value).ok();
+        let Some(status) = status.filter(&is_wanted) else { continue };
+        if may_read(user, KeyRange::one(stored.key)).await? {
+            statuses.push(status);
+        } else {
+            hidden = Some(RouterStatus { name: HIDDEN_ROUTERS.into(), ..RouterStatus::default() });
+        }
+    }
+    statuses.extend(hidden);
+    Ok(statuses)
+}
+
+async fn may_read(user: &NodeHandle, range: KeyRange) -> Result<bool, ClientError> {
+    let needs = AuthQuestion::IsPermitted(Permission { access: Access::Read, range });
+    match user.authorize(needs).await {
+        Ok(()) => Ok(true),
+        Err(RequestError::Forbidden(AuthRefusal::PermissionDenied)) => Ok(false),
+        Err(error) => Err(error.into()),
     }
 }
 
@@ -253,6 +311,7 @@ fn release_of(record: &InstanceRecord) -> (String, i64) {
     (keys::path(&record.instance.service, &record.instance.id), record.modified.0)
 }
 
+const HIDDEN_ROUTERS: &str = "a node, gateway or mesh proxy that the operator can see";
 const LEASE_SECONDS: i64 = 10;
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(3);
 const STORE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 use synod::client::{Access, Credentials, Kv, Remote, RemoteOptions};
 use synod::kv::PutRequest;
+use synod::registry::Registry;
 use synod_base::LeaseId;
 use synod_files::Files;
 use synod_files::objects::{Draft, Properties};
@@ -170,7 +171,7 @@ fn a_team_drains_its_instances_and_another_cannot_remove_the_routers_that_it_wai
     teams.run("root", "mesh grant blog--api --role team:blog");
     let _proxy = teams.0.caller("blog--api", "--user blog:pw");
     until("the proxy's status", || {
-        teams.run("shop", "get synod/routers//blog--api/ --prefix").contains("mesh proxy")
+        teams.run("root", "get synod/routers//blog--api/ --prefix").contains("mesh proxy")
     });
     for line in ["del synod/routers// --prefix", "put synod/routers//1 {}"] {
         assert_contains(&teams.fail("blog", line).to_lowercase(), "permission");
@@ -183,12 +184,43 @@ fn a_team_drains_its_instances_and_another_cannot_remove_the_routers_that_it_wai
 }
 
 #[test]
+fn a_drain_waits_for_the_proxy_of_another_team_without_naming_it() {
+    let teams = Teams::start();
+    teams.run("root", "mesh grant shop--web --role team:shop");
+    teams.run("shop", "services register shop--web 127.0.0.1:1 --id shop--1");
+    for team in ["shop", "blog"] {
+        teams
+            .run("root", &format!(r#"put synod/routers//{team}--web/1 {{"name":"{team}-proxy"}}"#));
+    }
+    assert_contains(&teams.fail("blog", "get synod/routers// --prefix"), "permission denied");
+    let drain = "services drain shop--1 --wait=1s";
+    let over_http =
+        teams.web("shop").send("POST", "/synod/v1/services/shop--web/shop--1/drain", "{}");
+    for refusal in [over_http.is(409).html, teams.fail("shop", drain)] {
+        assert_contains(&refusal, "shop-proxy");
+        assert_contains(&refusal, "that the operator can see");
+        assert!(!refusal.contains("blog"), "{refusal}");
+    }
+    assert_contains(&teams.fail("root", drain), "blog-proxy");
+    block_on(async {
+        let registry = Registry::new(&teams.remote("blog"));
+        let refusal = registry.users_of("shop--web", "shop--1").await.unwrap_err();
+        assert_contains(&refusal.to_string(), "permission denied");
+    });
+
+    teams.run("root", "del synod/routers//shop--web/1");
+    assert_contains(&teams.fail("shop", drain), "still in use");
+    teams.run("root", "del synod/routers//blog--web/1");
+    teams.run("shop", "services drain shop--1 --wait=30s");
+}
+
+#[test]
 fn the_proxy_of_a_team_at_its_quota_does_not_hold_up_the_drains_of_another() {
     let teams = Teams::start();
     teams.run("root", "mesh grant blog--api --role team:blog");
     let _proxy = teams.0.caller("blog--api", "--user blog:pw");
     until("the proxy's status", || {
-        teams.run("shop", "get synod/routers//blog--api/ --prefix").contains("mesh proxy")
+        teams.run("root", "get synod/routers//blog--api/ --prefix").contains("mesh proxy")
     });
     teams.run("root", "teams alter blog --quota 1");
     until("the quota", || {
@@ -215,7 +247,7 @@ fn the_proxy_of_a_team_at_its_quota_does_not_hold_up_the_drains_of_another() {
     teams.run("shop", "services register shop--web 127.0.0.1:1 --id shop--1");
     teams.run("shop", "services drain shop--1 --wait=30s");
     let proxies = || {
-        let statuses = teams.run("shop", "get synod/routers//blog--api/ --prefix");
+        let statuses = teams.run("root", "get synod/routers//blog--api/ --prefix");
         statuses.matches("mesh proxy").count()
     };
     assert_eq!(proxies(), 0);

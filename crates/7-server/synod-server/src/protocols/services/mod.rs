@@ -1,10 +1,11 @@
 //! A node's work for the service registry: xDS (`xds.rs`), confirming drains (`routes.rs`), health
-//! checks (`probes.rs`), and the HTTP API (`api.rs`).
+//! checks (`probes.rs`), the HTTP API (`api.rs`), and telling clients who holds up a drain (`grpc.rs`).
 //!
 //! Nothing is written until a service is registered, so a node used only as etcd has no keys of its own.
 
 mod api;
 mod check_url;
+mod grpc;
 mod http_check;
 mod probes;
 mod routes;
@@ -27,7 +28,8 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
     let registry = Registry::new(&Embedded::new(context.node.clone()));
     let view = context.services.clone();
     let routes = Arc::new(NodeRoutes::new(view.clone()));
-    let service = Service::new(xds::routes(context, routes.clone()).merge(api::routes(context)));
+    let apis = api::routes(context).merge(grpc::routes(context));
+    let service = Service::new(xds::routes(context, routes.clone()).merge(apis));
     let name = format!("node {}", context.name);
     let probes = Probes::new(context.check_commands);
     let checks = check(registry.clone(), view.clone(), probes);

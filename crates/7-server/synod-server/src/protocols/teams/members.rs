@@ -113,9 +113,8 @@ fn rights(team: &str) -> impl Iterator<Item = Permission> {
         KeyRange::one(teams::member_key(team)),
         // A change of a queue's partitions is conditional on their record in the catalog.
         KeyRange::prefix(format!("{CATALOG_PREFIX}{QUEUE_PREFIX}{}", teams::prefix(team))),
-        // Those who wait for a job, drain an instance or list Consul's nodes read these.
+        // Those who wait for a job or list Consul's nodes read these.
         KeyRange::prefix(synod_jobs::cluster::names::WORKERS),
-        KeyRange::prefix("synod/routers//"),
         synod_registry::keys::of_service(synod_api::consul::services::NODES),
     ];
     write.chain(read.map(|range| Permission { access: Access::Read, range }))
