@@ -20,6 +20,22 @@ use crate::repair::RepairCall;
 /// table that filled the disk could not be dropped.
 pub const LEDGER_KEY: &str = "synod/tables/.ledger";
 
+/// Exists only while a table uses another protocol than Raft.
+#[doc(hidden)]
+pub const PROTOCOLS_KEY: &str = "synod/tables/.consensus";
+
+/// Exists only while a deleted topic's name has been reused. Older versions skip it.
+#[doc(hidden)]
+pub const REUSED_KEY: &str = "synod/tables/.reused";
+
+/// Exists only while a replaced table is kept. Older versions skip it.
+#[doc(hidden)]
+pub const REPLACED_KEY: &str = "synod/tables/.replaced";
+
+/// The keys that all tables share. Removing a table may rewrite any of them, so a full disk accepts them.
+#[doc(hidden)]
+pub const SHARED_CATALOG_KEYS: [&str; 4] = [LEDGER_KEY, PROTOCOLS_KEY, REUSED_KEY, REPLACED_KEY];
+
 /// Followed by the name of a table. The value is a format byte, the table's first group and its kind.
 #[doc(hidden)]
 pub const KIND_PREFIX: &str = "synod/tables/.kind/";

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use synod_request::groups::LEDGER_KEY;
+use synod_request::groups::SHARED_CATALOG_KEYS;
 use synod_storage::engine::{Engine, EngineError, WriteBatch};
 
 use super::{Command, CommandResult, Kv, OpenError, Refusal, TxnOp, TxnRequest, TxnResult};
@@ -53,7 +53,7 @@ impl Machine for Kv {
 fn puts(txn: &TxnRequest) -> bool {
     txn.success.iter().chain(&txn.failure).any(|op| match op {
         TxnOp::Range(_) | TxnOp::DeleteRange(_) => false,
-        TxnOp::Put(put) => put.key != LEDGER_KEY,
+        TxnOp::Put(put) => !SHARED_CATALOG_KEYS.iter().any(|key| put.key == key.as_bytes()),
         TxnOp::Txn(inner) => puts(inner),
     })
 }

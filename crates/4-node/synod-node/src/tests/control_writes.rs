@@ -3,6 +3,7 @@
 use synod_base::disk::Crash;
 use synod_base::{LeaseId, NodeId, Revision};
 use synod_request::CONTROL_LEASE;
+use synod_request::groups::{LEDGER_KEY, PROTOCOLS_KEY, REPLACED_KEY, REUSED_KEY};
 use synod_state::auth::Identity;
 use synod_state::kv::{Change, Command, PutRequest, TxnOp};
 
@@ -89,6 +90,26 @@ fn only_control_writes_reach_a_full_leader_until_its_reserve_is_needed() {
     world.node_mut(leader).on_control_room(ControlRoom { is_exhausted: true, ..ROOM });
     for at in nodes {
         assert!(!admits(&mut world, at, Identity::Node, put(INSTANCE, "v")));
+    }
+}
+
+#[test]
+fn a_leader_without_any_allowance_admits_the_removal_of_a_table() {
+    let (mut world, node) = (World::new(1), NodeId(1));
+    world.write(node, "user", vec![0; 1]);
+    world.node_mut(node).on_disk_full(true);
+    world.node_mut(node).on_control_room(ControlRoom { is_exhausted: true, ..ROOM });
+    for (key, is_admitted) in [
+        (PROTOCOLS_KEY, true),
+        (REUSED_KEY, true),
+        (REPLACED_KEY, true),
+        ("synod/tables/new", false),
+    ] {
+        // The condition fails, so the catalog never holds these values.
+        let change = Change::new().if_unchanged(LEDGER_KEY, Revision(1_000)).put(LEDGER_KEY, "v");
+        let change = change.delete("synod/tables/old").put(key, "v");
+        let request = Request::Write(Command::Txn(change.into_txn()));
+        assert_eq!(admits(&mut world, node, Identity::Node, request), is_admitted, "{key}");
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use synod_base::{GroupId, NodeId, Wire};
 use synod_request::Member;
-use synod_request::groups::{Call, DeletionMark, Outcome};
+use synod_request::groups::{Call, DeletionMark, Outcome, REPLACED_KEY};
 use tokio::time::timeout;
 
 use super::ReconcilerEvent;
@@ -16,7 +16,7 @@ use crate::error::TableError;
 use crate::overview::{GroupStatus, Overview};
 use crate::router::Router;
 use crate::router::deletion::PURGES_PER_EDIT;
-use crate::router::records::{REPLACED_KEY, Records, SURVEY_TIMEOUT};
+use crate::router::records::{Records, SURVEY_TIMEOUT};
 use crate::table::Table;
 use crate::team::TEAM_PREFIX;
 

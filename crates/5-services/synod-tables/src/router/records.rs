@@ -10,7 +10,10 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use synod_base::{ConsensusProtocol, GroupId, NodeId, Revision, Wire};
 use synod_client::{Consistency, Kv};
-use synod_request::groups::{Call, CallError, HostReport, LEDGER_KEY, Outcome, PartitionKind};
+use synod_request::groups::{
+    Call, CallError, HostReport, LEDGER_KEY, Outcome, PROTOCOLS_KEY, PartitionKind, REPLACED_KEY,
+    REUSED_KEY,
+};
 use synod_request::kv::{Change, KeyRange, KeyValue, RangeRequest, TxnOp, TxnOpResult, TxnRequest};
 use synod_request::{Member, Request, Response};
 use tokio::time::timeout;
@@ -481,15 +484,6 @@ fn unreadable_record(record: &KeyValue) -> TableError {
     let key = String::from_utf8_lossy(&record.key);
     TableError::Invalid(format!("key {key:?} does not contain a record that this version can read"))
 }
-
-/// Exists only while a table uses another protocol than Raft.
-const PROTOCOLS_KEY: &str = "synod/tables/.consensus";
-
-/// Exists only while a deleted topic's name has been reused. Older versions skip it.
-const REUSED_KEY: &str = "synod/tables/.reused";
-
-/// Exists only while a replaced table is kept. Older versions skip it.
-pub(crate) const REPLACED_KEY: &str = "synod/tables/.replaced";
 
 /// Followed by the name of a topic's table. Older versions skip these keys.
 pub(super) const ASSIGNMENT_PREFIX: &str = "synod/tables/.assignment/";
