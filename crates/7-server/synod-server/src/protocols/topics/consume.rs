@@ -80,18 +80,17 @@ pub(super) async fn consume(
     };
     // Otherwise a busy partition could fill every page.
     fastrand::shuffle(&mut partitions);
-    let ranges = stream::iter(partitions).map(|partition| body.unread(client, topic, partition));
-    let ranges: Vec<_> = ranges.buffered(MAX_CONCURRENT_REQUESTS).try_collect().await?;
-    let offsets = ranges.iter().map(|read| (read.partition, read.range.start)).collect();
+    let (page, ranges) = loop {
+        let ranges = stream::iter(partitions.clone()).map(|one| body.unread(client, topic, one));
+        let ranges: Vec<_> = ranges.buffered(MAX_CONCURRENT_REQUESTS).try_collect().await?;
+        match Page::of(client, topic, &ranges, limit, deadline).await {
+            Ok(page) => break (page, ranges),
+            Err(_) if body.has_lost_its_start(client, topic, &ranges).await? => {}
+            Err(error) => return Err(error.into()),
+        }
+    };
     let skipped = ranges.iter().filter(|read| read.skipped > 0);
     let skipped = Offsets::from_iter(skipped.map(|read| (read.partition, read.skipped)));
-    let mut page = Page { records: Vec::new(), offsets, limit, size_bytes: 0 };
-    for Unread { partition, range, .. } in ranges {
-        page.read(client, topic, partition, range).await?;
-    }
-    if page.records.is_empty() && Instant::now() < deadline {
-        timeout_at(deadline, page.wait(client, topic)).await.unwrap_or(Ok(()))?;
-    }
     let mut answer = json!({ "records": page.records, "offsets": page.offsets });
     if !skipped.is_empty() {
         answer["skipped"] = json!(skipped);
@@ -123,13 +122,34 @@ pub(super) async fn commit(
 }
 
 impl Consume {
+    fn given_offset(&self, partition: i32) -> Option<i64> {
+        self.offsets.as_ref()?.get(&partition).copied()
+    }
+
+    /// Whether retention has meanwhile deleted a first offset that the node has chosen, not the client.
+    async fn has_lost_its_start(
+        &self,
+        client: &TopicClient,
+        topic: &str,
+        ranges: &[Unread],
+    ) -> Result<bool, TopicError> {
+        for Unread { partition, range, .. } in ranges {
+            if self.given_offset(*partition).is_none()
+                && client.offset_range(topic, *partition).await?.start > range.start
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     async fn unread(
         &self,
         client: &TopicClient,
         topic: &str,
         partition: i32,
     ) -> Result<Unread, TopicError> {
-        let given = self.offsets.as_ref().and_then(|offsets| offsets.get(&partition).copied());
+        let given = self.given_offset(partition);
         let mut committed = None;
         if let (None, Some(group)) = (given, &self.group) {
             committed =
@@ -149,6 +169,25 @@ impl Consume {
 }
 
 impl Page {
+    /// Reads the ranges. If they have no record, waits for one until the deadline.
+    async fn of(
+        client: &TopicClient,
+        topic: &str,
+        ranges: &[Unread],
+        limit: usize,
+        deadline: Instant,
+    ) -> Result<Page, TopicError> {
+        let offsets = Offsets::from_iter(ranges.iter().map(|one| (one.partition, one.range.start)));
+        let mut page = Page { records: Vec::new(), offsets, limit, size_bytes: 0 };
+        for Unread { partition, range, .. } in ranges {
+            page.read(client, topic, *partition, range.clone()).await?;
+        }
+        if page.records.is_empty() && Instant::now() < deadline {
+            timeout_at(deadline, page.wait(client, topic)).await.unwrap_or(Ok(()))?;
+        }
+        Ok(page)
+    }
+
     async fn read(
         &mut self,
         client: &TopicClient,
