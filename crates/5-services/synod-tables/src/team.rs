@@ -66,9 +66,9 @@ impl Records {
                 Some(Team { state: TeamState::Active, max_partitions, .. }) => {
                     if total > *max_partitions as usize {
                         return Err(TableError::QuotaExceeded(format!(
-                            "team {name} would exceed its limit of {max_partitions} partitions, of which it \
-                             has {}: delete a table or topic, purge one that `--replace` has deleted, or raise \
-                             the limit with `synod teams alter`",
+                            "team {name} would exceed its limit of {max_partitions} partitions, \
+                             of which it has {}: delete a table or topic, purge one that \
+                             `--replace` has deleted, or raise the limit with `synod teams alter`",
                             total - added
                         )));
                     }

@@ -107,9 +107,9 @@ fn abort(rows: &mut Rows, mut run: RunRecord, error: String) -> Result<Reply> {
 
 fn early_cancellation(wait: &str, unreached: &str) -> String {
     format!(
-        "the function waits in {wait:?} without having reached the finished step {unreached:?}, so the \
-         cancellation might not undo that step; retry the run with the earlier code, or cancel that wait \
-         anyway with `synod workflows retry --force`"
+        "the function waits in {wait:?} without having reached the finished step {unreached:?}, \
+         so the cancellation might not undo that step; retry the run with the earlier code, \
+         or cancel that wait anyway with `synod workflows retry --force`"
     )
 }
 
