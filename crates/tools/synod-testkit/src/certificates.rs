@@ -50,6 +50,8 @@ impl Authority {
     pub fn sign_until(&self, name: &str, hosts: &[&str], end: SystemTime) -> Certificate {
         let mut parameters = parameters(name, hosts);
         parameters.not_after = end.into();
+        // Python's default checks refuse a certificate without it.
+        parameters.use_authority_key_identifier_extension = true;
         let key = KeyPair::generate().expect("a key can be made");
         let signed = parameters.signed_by(&key, &self.issuer).expect("it can be signed");
         save(&self.folder, name, &signed.pem(), &key)

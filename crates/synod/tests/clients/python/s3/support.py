@@ -41,7 +41,8 @@ def send(method: str, url: str, body: bytes = b"", headers: dict[str, str] | Non
     kind = http.client.HTTPSConnection if to.startswith("https") else http.client.HTTPConnection
     connection, parts = kind(urlsplit(to).netloc, timeout=120), urlsplit(url)
     host = {"Host": parts.netloc} if parts.netloc else {}
-    connection.request(method, parts._replace(scheme="", netloc="").geturl(), body, host | (headers or {}))
+    target = f"{parts.path}?{parts.query}" if parts.query else parts.path
+    connection.request(method, target, body, host | (headers or {}))
     response = connection.getresponse()
     return Reply(response.status, response.headers, response.read())
 
