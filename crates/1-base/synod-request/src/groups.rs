@@ -20,15 +20,15 @@ use crate::repair::RepairCall;
 /// table that filled the disk could not be dropped.
 pub const LEDGER_KEY: &str = "synod/tables/.ledger";
 
-/// Exists only while a table uses another protocol than Raft.
+/// This key exists only while a table uses another protocol than Raft.
 #[doc(hidden)]
 pub const PROTOCOLS_KEY: &str = "synod/tables/.consensus";
 
-/// Exists only while a deleted topic's name has been reused. Older versions skip it.
+/// This key exists only while a deleted topic's name has been reused. Older versions skip it.
 #[doc(hidden)]
 pub const REUSED_KEY: &str = "synod/tables/.reused";
 
-/// Exists only while a replaced table is kept. Older versions skip it.
+/// This key exists only while a replaced table is kept. Older versions skip it.
 #[doc(hidden)]
 pub const REPLACED_KEY: &str = "synod/tables/.replaced";
 

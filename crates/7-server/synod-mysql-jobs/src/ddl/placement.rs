@@ -396,7 +396,7 @@ impl Search<'_> {
     }
 }
 
-/// Whether it renames the table or a column.
+/// Whether the change renames the table or a column.
 fn changes_names(ddl: &Ddl) -> bool {
     !ddl.renames.is_empty()
         || ddl.columns.iter().any(|(old, new)| new.as_ref().is_some_and(|new| new != old))

@@ -16,7 +16,7 @@ use crate::jobs;
 pub struct Stranded {
     /// The tables that are no longer split.
     pub tables: Vec<String>,
-    /// Gives them and their followers their earlier rules.
+    /// This command gives the tables and their followers their earlier rules.
     pub command: String,
 }
 

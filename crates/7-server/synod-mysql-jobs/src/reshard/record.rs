@@ -36,7 +36,7 @@ pub struct Reshard {
     pub pause_ms: Option<u64>,
     /// How an old table differed from its copy at the switch. The old tables are then kept.
     pub difference: Option<String>,
-    /// Those of the requested tables and their followers. Unlike `moves`, they outlast the job's end.
+    /// The old rules of the requested tables and their followers. Unlike `moves`, they outlast the job's end.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub earlier_rules: BTreeMap<String, Distribution>,
     /// A migration means to split the tables again after its statement.

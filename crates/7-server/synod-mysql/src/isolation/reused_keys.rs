@@ -61,7 +61,7 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// `None` if they are too many to look up.
+    /// Returns the matched keys that the snapshot lacks, or `None` if they are too many to look up.
     async fn read_new_keys(
         &mut self,
         request: Request<'_>,

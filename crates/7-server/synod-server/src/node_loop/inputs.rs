@@ -110,7 +110,7 @@ impl NodeLoop {
             }
             PeerEvent::Connected { from, peer_url } => self.transport.learn(from, &peer_url),
             PeerEvent::Unreachable(peer) => {
-                if let Some(member) = self.node.members().iter().find(|own| own.id == peer) {
+                if let Some(member) = self.node.members().iter().find(|node| node.id == peer) {
                     self.metrics.peer_failures(member).inc();
                 }
                 self.node.on_peer_unreachable(peer);
