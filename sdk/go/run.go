@@ -103,7 +103,8 @@ func (w Workflows) Work(ctx context.Context, options WorkOptions, functions map[
 // Step runs a function until it succeeds, and decodes its stored result unless into is nil. What it does
 // with its scope commits with that result, exactly once. Any other effect happens at least once.
 // After the last attempt, or a [Permanent] error, it returns a [FailedError].
-// A panic fails the attempt. The options are [Attempts] and [Backoff].
+// The function runs on its own goroutine, and a panic or [runtime.Goexit] fails the attempt.
+// The options are [Attempts] and [Backoff].
 func (r *Run) Step(name string, into any, function func(*Scope) (any, error), options ...TaskOption) error {
 	outcome, isStored := r.begin(name)
 	for conflicts := 0; !isStored; conflicts++ {
@@ -178,15 +179,24 @@ func (r *Run) BeginCompensation(name string, cause error) {
 	r.once("step", name, fields{"error": fmt.Sprintf("%.*v", maxErrorRunes, cause), "attempts": 1})
 }
 
+// attempt gives the function its own goroutine, because nothing can recover from [runtime.Goexit].
 func (r *Run) attempt(function func(*Scope) (any, error), scope *Scope) (result any, failure error) {
-	defer func() {
-		if value := recover(); r.stopped != nil {
-			panic(r.stopped)
-		} else if value != nil {
-			failure = fmt.Errorf("panic: %v\n%s", value, debug.Stack())
-		}
+	failure = errors.New("the step ended its goroutine")
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		defer func() {
+			if value := recover(); value != nil {
+				failure = fmt.Errorf("panic: %v\n%s", value, debug.Stack())
+			}
+		}()
+		result, failure = function(scope)
 	}()
-	return function(scope)
+	<-done
+	if r.stopped != nil {
+		panic(r.stopped)
+	}
+	return result, failure
 }
 
 // failIfSkipped ends a run whose function has not reached all required steps.

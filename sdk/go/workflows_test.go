@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -199,6 +200,31 @@ func TestACancellationReachesTheCompensationInChangedCode(t *testing.T) {
 	is(t, runs.Cancel(ctx, "r"), nil)
 	is(t, runs.Result(ctx, "r", nil), synod.ErrRunCanceled)
 	equal(t, isReleased.Load(), true)
+}
+
+func TestAStepThatEndsItsGoroutineFailsAndTheRunCompensates(t *testing.T) {
+	t.Parallel()
+	client, table := withTable(t)
+	runs := client.Workflows("exits")
+	var calls atomic.Int32
+	ctx := working(t, runs, map[string]synod.Workflow{"book": func(_ context.Context, run *synod.Run) (any, error) {
+		err := run.Step("charge", nil, func(txn *synod.Scope) (any, error) {
+			calls.Add(1)
+			txn.Put("t", "charged", 1)
+			runtime.Goexit()
+			return nil, nil
+		}, synod.Attempts(2), synod.Backoff(time.Millisecond))
+		return fmt.Sprint(err), run.Step("release", nil, func(txn *synod.Scope) (any, error) {
+			txn.Put("t", "released", 1)
+			return nil, nil
+		})
+	}})
+	must(runs.Start(ctx, "book", "r", nil))
+	var failure string
+	is(t, runs.Result(ctx, "r", &failure), nil)
+	equal(t, failure, "step charge failed: the step ended its goroutine")
+	equal(t, calls.Load(), 2)
+	equal(t, keys(table, ""), []string{"released"})
 }
 
 func TestAPanicIsAnAttemptOfAStepAndAnOutageIsNot(t *testing.T) {
