@@ -6,8 +6,9 @@ use synod_testkit::certificates::{Authority, Certificate};
 use synod_testkit::cluster::{Cluster, Node};
 use synod_testkit::mount::way_to_mount;
 use synod_testkit::parts::{assert_same, parts};
+use synod_testkit::process::Process;
 use synod_testkit::text::Text;
-use synod_testkit::{TIMEOUT, refused, succeed, wait_for};
+use synod_testkit::{TIMEOUT, succeed, wait_for};
 use tempfile::TempDir;
 
 /// What a node is told that shows this certificate on both ports, and demands one of the authority.
@@ -69,13 +70,13 @@ fn nodes_with_certificates_form_a_cluster_and_let_no_stranger_in() {
     command.args(joins).args(["--initial-cluster", &members]);
     command.args(["--peer-cert", &certificate.certificate, "--peer-key", &certificate.key]);
     // It trusts the cluster, but the cluster does not trust it.
-    let arguments = command.args(["--peer-ca", &authority.file]).get_args();
-    let arguments: Vec<&str> = arguments.map(|argument| argument.to_str().unwrap()).collect();
-    let arguments: Vec<&str> =
-        arguments.into_iter().filter(|argument| *argument != "--stop-with-stdin").collect();
+    command.args(["--peer-ca", &authority.file]);
     // The log's rate limit may hide the first attempt.
     wait_for("a complaint", TIMEOUT, || {
-        let line = refused(&arguments, 1);
+        let mut process = Process::start("n4", &mut command, folder.path());
+        let (status, line) = (process.wait(TIMEOUT), process.stderr());
+        assert_eq!((status.code(), line.lines().count()), (Some(1), 1), "{line}");
+        assert!(line.starts_with("synod: "), "{line}");
         assert!(line.contains("does not trust the CA of our certificate"), "{line}");
         let log = cluster.nodes[0].process().stderr();
         log.contains("the peer's certificate is signed by an untrusted CA").then_some(())

@@ -12,10 +12,12 @@ use synod_testkit::{TIMEOUT, http, permissions, refused, succeed, synod, wait_fo
 
 /// Starts a server that must end of itself with this code and one line; the line.
 fn start_refused(node: &Node, more: &[&str], code: i32) -> String {
-    let command = node.command();
-    let arguments = command.get_args().filter(|argument| *argument != "--stop-with-stdin");
-    let arguments: Vec<&str> = arguments.map(|argument| argument.to_str().unwrap()).collect();
-    refused(&[&arguments, more].concat(), code)
+    let output = TempDir::new().unwrap();
+    let mut process = Process::start(&node.name, node.command().args(more), output.path());
+    let (status, line) = (process.wait(TIMEOUT), process.stderr());
+    assert_eq!((status.code(), line.lines().count()), (Some(code), 1), "{more:?}: {line}");
+    assert!(line.starts_with("synod: "), "{more:?}: {line}");
+    line
 }
 
 #[test]
