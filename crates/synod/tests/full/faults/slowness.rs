@@ -159,7 +159,7 @@ fn under_load(cluster: &mut Cluster, sick: usize, fault: impl FnOnce(&mut Cluste
         cluster.clients.extract_if(.., |client| client.target.address.client == *endpoint);
     let mut clients = Vec::from_iter(clients);
     for (client, step) in clients.iter().zip([1, 2].into_iter().cycle()) {
-        let address = cluster.nodes[(sick + step) % 3].address.clone();
+        let address = cluster.nodes[(sick + step) % 3].address.with_team_of(&client.target.address);
         cluster.clients.push(Client::new(client.kind, 1, address));
     }
     // A cluster takes only 64 rules, which a long trial would exceed.
