@@ -240,7 +240,8 @@ pub fn prepare_team(root: &Address, name: &str) -> (Vec<Kind>, Address) {
     for table in ["orders --partitions 3 --consensus paxos", "sales --partitions 2", "totals"] {
         team.cli(&format!("tables create {name}--{table}"));
     }
-    for topic in ["sold", "changes", "posted --partitions 2", "kafka-records-0"] {
+    for topic in ["sold", "changes", "posted --partitions 2", "kafka-records-0", "kafka-records-1"]
+    {
         team.cli(&format!("topics create {name}--{topic} --config segment.bytes=4194304"));
     }
     team.cli(&format!("tasks partitions {name}--mails 2"));
