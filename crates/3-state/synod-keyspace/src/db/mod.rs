@@ -34,7 +34,7 @@ use synod_resp::partition::{DbKey, Permissions, TxnId};
 use synod_resp::stats::CommandStats;
 use synod_resp::{Protocol, slot};
 
-use crate::error::{Halt, Result, WRONG_TYPE, corruption, needs_turn};
+use crate::error::{CommandError, Halt, Result, WRONG_TYPE, corruption, needs_turn};
 use crate::hashing::scan_hash_of;
 use crate::header::{Database, KEY};
 use crate::inline_vec::InlineBytes;
@@ -98,7 +98,7 @@ pub(crate) struct Db {
 }
 
 /// For `INFO`, since this leader's start.
-#[derive(Default)]
+#[derive(Clone, Copy, Default)]
 pub(crate) struct Counters {
     pub expired_keys: u64,
     pub expired_fields: u64,
@@ -309,8 +309,14 @@ impl Db {
         let (point, written, published) =
             (self.savepoint(), self.written.len(), self.published.len());
         let (expirations, merging_writes) = (self.expirations, self.merging_writes.len());
-        work(self).inspect_err(|_| {
+        let counters = self.counters;
+        work(self).inspect_err(|error| {
             self.roll_back(&point);
+            let Counters { hits, misses, .. } = std::mem::replace(&mut self.counters, counters);
+            if matches!(error, CommandError::Reply(_)) {
+                // Unlike a halted command, this one does not run again, so its lookups count.
+                (self.counters.hits, self.counters.misses) = (hits, misses);
+            }
             if self.expirations != expirations {
                 // An error can reveal that a key has expired, so the next leader must not use an earlier
                 // time.

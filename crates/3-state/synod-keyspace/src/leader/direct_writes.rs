@@ -27,11 +27,7 @@ impl Leader {
         }
         self.db.header.time = advance_time(self.db.now(), wall_clock_ms);
         self.db.is_full = false;
-        let lookups = (self.db.counters.hits, self.db.counters.misses);
-        let Some(mut executed) = self.run_within_limits(id, batch) else {
-            (self.db.counters.hits, self.db.counters.misses) = lookups;
-            return None;
-        };
+        let mut executed = self.run_within_limits(id, batch)?;
         executed.uncommitted_term.take_if(|_| self.is_turn_awaited());
         Some(executed)
     }

@@ -72,6 +72,24 @@ impl Partition {
         }
     }
 
+    /// Offers the commands as a connection on the leader's node does, and returns how many have run.
+    pub fn run_directly(&mut self, commands: Vec<Vec<Bytes>>) -> u32 {
+        self.batch.ticket.number += 1;
+        let request = Request::Run(Batch { commands, ..self.batch.clone() });
+        let call = Call { partition: 0, partitions: 1, request };
+        let id = ProposalId { node: NODE, start_number: 1, counter: 0 };
+        let executed = self.leader.execute_directly(id, &call, self.wall_clock_ms);
+        executed.map_or(0, |executed| executed.count)
+    }
+
+    /// A number of `INFO`.
+    pub fn info(&mut self, field: &str) -> u64 {
+        let Answer::Stats(stats) = self.request(Request::Stats(Vec::new())) else {
+            panic!("the leader has sent no statistics")
+        };
+        stats.counts.iter().find(|(name, _)| name == field).unwrap().1
+    }
+
     /// `CONFIG SET`.
     pub fn configure(&mut self, name: &str, value: &str) {
         let answer = self.request(Request::Stats(vec![(name.into(), value.into())]));

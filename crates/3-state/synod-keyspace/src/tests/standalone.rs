@@ -181,3 +181,27 @@ fn a_pause_holds_every_kind_of_write_and_outlasts_its_leader() {
     assert_eq!(partition.run(&words("incr a")), Reply::Int(1));
     assert_eq!(partition.run(&words("dbsize")), Reply::Int(1));
 }
+
+#[test]
+fn a_direct_write_that_is_left_to_a_turn_counts_once() {
+    let mut partition = Partition::new(Protocol::Resp2, WALL_CLOCK_MS);
+    partition.run(&words("hset hash field 1"));
+    assert_eq!(partition.run_directly(vec![words("hset hash field 2")]), 1);
+    // Deleting the empty hash reads its tree of deadlines, which is not cached.
+    let expire = words("hpexpire hash 0 fields 1 field");
+    assert_eq!(partition.run_directly(vec![expire.clone()]), 0);
+    assert_eq!(partition.run(&expire), Reply::array([Reply::Int(2)]));
+    assert_eq!(partition.info("expired_fields"), 1);
+}
+
+#[test]
+fn a_failed_command_counts_its_lookups_but_no_expiry_that_it_rolls_back() {
+    let mut partition = Partition::new(Protocol::Resp2, WALL_CLOCK_MS);
+    partition.run(&words("set brief 1 px 10"));
+    assert!(matches!(partition.run(&words("llen brief")), Reply::Error(_)));
+    assert_eq!(partition.info("keyspace_hits"), 1);
+    partition.wall_clock_ms += 1000;
+    assert!(matches!(partition.run(&words("rename brief other")), Reply::Error(_)));
+    assert_eq!(partition.run(&words("exists brief")), Reply::Int(0));
+    assert_eq!(partition.info("expired_keys"), 1);
+}
