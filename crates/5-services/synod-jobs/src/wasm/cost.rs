@@ -110,7 +110,9 @@ impl Module {
             }
             Payload::ImportSection(imports) => {
                 limit("imports", imports.count().into(), IMPORTS.into())?;
-                for import in imports {
+                // One entry of the section may be a group of many imports.
+                for (count, import) in (1..).zip(imports.into_imports()) {
+                    limit("imports", count, IMPORTS.into())?;
                     if let TypeRef::Func(ty) = import?.ty {
                         self.functions.push(ty);
                         self.seen += 1;
@@ -166,7 +168,7 @@ impl Module {
         let has = |what: &str, has: u64, most: u64| {
             limit(&format!("{what} in function {index}"), has, most)
         };
-        has("bytes of code", body.range().len() as u64, BODY_BYTES as u64)?;
+        has("bytes of code", body.as_bytes().len() as u64, BODY_BYTES as u64)?;
         let signature = self.function_signature(index);
         let mut function = Function {
             locals: signature.parameters.into(),
@@ -179,7 +181,7 @@ impl Module {
         has("local variables", function.locals, LOCALS)?;
         for operator in body.get_operators_reader()?.into_iter_with_offsets() {
             let (operator, offset) = operator?;
-            function.operators += weight(binary.get(offset).copied().unwrap_or(0));
+            function.operators += weight(binary.get(offset as usize).copied().unwrap_or(0));
             function.operator(self, &operator)?;
         }
         has("loops", function.loops, LOOPS)?;

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use wasmtime::{Caller, Engine, Linker, StoreContextMut, Trap, UpdateDeadline};
+use wasmtime::{Caller, Engine, Linker, StoreHookState, Trap, UpdateDeadline};
 
 /// Where a module's imports come from.
 pub(super) const IMPORTS_FROM: &str = "synod";
@@ -43,7 +43,7 @@ impl Host {
 }
 
 /// Looks at every tick whether a call may go on.
-pub(super) fn tick(store: StoreContextMut<'_, Host>) -> wasmtime::Result<UpdateDeadline> {
+pub(super) fn tick(store: StoreHookState<'_, Host>) -> wasmtime::Result<UpdateDeadline> {
     let host = store.data();
     match host.is_cancelled() || now() - host.began > host.left {
         true => Err(Trap::Interrupt.into()),
