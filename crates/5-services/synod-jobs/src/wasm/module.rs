@@ -20,6 +20,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 use synod_base::readable::hex;
+use wasmparser::WasmFeatures;
 use wasmtime::{
     Config, Engine, ExternType, FuncType, InstancePre, Module, OptLevel, RegallocAlgorithm,
     Strategy, ValType,
@@ -163,13 +164,8 @@ pub(super) fn engine() -> Result<&'static Engine, ModuleError> {
             .cranelift_regalloc_algorithm(RegallocAlgorithm::Backtracking)
             // What a module computes must not depend on the machine.
             .cranelift_nan_canonicalization(true)
-            .wasm_relaxed_simd(false)
-            .wasm_simd(true)
-            .wasm_bulk_memory(true)
-            .wasm_multi_value(true)
-            .wasm_multi_memory(false)
-            .wasm_memory64(false)
-            .wasm_tail_call(false)
+            // `cost.rs` knows only these features, and the engine's defaults grow with each release.
+            .wasm_features(!(WasmFeatures::WASM2 | WasmFeatures::EXTENDED_CONST), false)
             .max_wasm_stack(STACK_BYTES)
             .epoch_interruption(true);
         Engine::new(&config).map_err(|error| ModuleError::NoEngine { reason: format!("{error:#}") })
