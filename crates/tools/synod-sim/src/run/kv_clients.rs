@@ -69,7 +69,9 @@ impl Run {
     /// Sends a request to a host; `None` when nobody is there.
     pub(super) fn call(&mut self, host: NodeId, request: &Request) -> Option<RequestToken> {
         let token = RequestToken(self.number());
-        let call = client::call(request).expect("the simulated clients ask only what they can");
+        let Some(call) = client::call(request) else {
+            panic!("the simulated client port has no call for {request:?}");
+        };
         self.world.call(host, token, call).then_some(token)
     }
 

@@ -25,7 +25,7 @@ use super::{Alarm, Kind, Run};
 use crate::faults::MILLIS;
 use crate::history::TrueTime;
 
-use wire::Connection;
+use wire::{Connection, NoUsers};
 use work::{Observations, Work};
 
 /// Everything about programs in one run.
@@ -84,6 +84,7 @@ impl Run {
 
     fn start_program(&mut self, work: Work) {
         let (node, inbox) = NodeHandle::new(INBOX);
+        let node = node.with_authorizer(Arc::new(NoUsers));
         let connection = Connection::new(inbox, self.random_host());
         let programs = &mut self.programs;
         let number = programs.running.len() as u64;

@@ -6,10 +6,13 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use synod_base::{NodeId, Revision, Term};
 use synod_client::Inbound;
+use synod_client::embedded::Authorizer;
 use synod_node::{
     Header, Reply, Request, RequestError, RequestToken, StreamId, WatchDelivery, WatchKind,
     WatchRequest, WatchSpec,
 };
+use synod_request::Identity;
+use synod_request::auth::{AuthQuestion, AuthRefusal};
 use tokio::sync::{mpsc, oneshot};
 
 use super::ProgramAlarm;
@@ -18,6 +21,16 @@ use crate::faults::MILLIS;
 use crate::history::Answer;
 use crate::host::CLUSTER;
 use crate::run::{Alarm, Run};
+
+/// Permits everything, as a cluster without users does. etcd's API has no call that checks a permission.
+#[derive(Debug)]
+pub(super) struct NoUsers;
+
+impl Authorizer for NoUsers {
+    fn check(&self, _: &Identity, _: &AuthQuestion) -> Option<Result<(), AuthRefusal>> {
+        Some(Ok(()))
+    }
+}
 
 /// The client of one program.
 #[derive(Debug)]
