@@ -90,6 +90,8 @@ fn a_long_script_does_not_keep_acknowledged_writes_out_of_the_log() {
     let mut nodes = Nodes::start(1);
     run(&nodes, "redis durability async");
     let (mut client, mut other) = (nodes.client(0), nodes.client(0));
+    // The script outlasts the two seconds that a stop allows, and ends within 48 seconds on any machine.
+    talk(&mut client, "CONFIG SET max-script-time 12000 -> OK");
     talk(&mut client, "EVAL return(redis.call('wait',0,0)) 0 -> 0");
     let last = (0..200).map(|_| increment(&mut client)).last().unwrap();
     other.send(&["EVAL", "while true do end", "0"]);
