@@ -5,24 +5,36 @@
 
 use std::ffi::{OsStr, OsString};
 
-use clap::{Args, Command};
+use clap::{Arg, Args, Command};
 
 use super::connect::Cluster;
+use super::grammar;
 
 /// Turns `synod --user u lease --timeout 1s list` into `synod leases list --user u --timeout 1s`.
-pub fn after_command(arguments: Vec<OsString>, root: fn() -> Command) -> Vec<OsString> {
+pub fn after_command(arguments: Vec<OsString>) -> Vec<OsString> {
     let flags = Cluster::augment_args(Command::new("flags"));
     let flag_of = |argument: &OsStr| {
         let name = long_name(argument)?;
         flags.get_arguments().find(|flag| flag.get_long() == Some(name))
     };
-    // Building every command takes time, which most invocations can skip.
+    // The number of words that a flag takes, with its value.
+    let length_of = |flag: &Arg, word: &OsStr| {
+        1 + usize::from(
+            flag.get_action().takes_values() && !word.as_encoded_bytes().contains(&b'='),
+        )
+    };
     let first_flag =
         arguments.iter().skip(1).find(|word| word.as_encoded_bytes().starts_with(b"-"));
     if first_flag.and_then(|word| flag_of(word)).is_none() {
         return arguments;
     }
-    let root = root();
+    let mut name_at = 1;
+    while let Some(word) = arguments.get(name_at)
+        && let Some(flag) = flag_of(word)
+    {
+        name_at += length_of(flag, word);
+    }
+    let root = grammar::command_for(arguments.get(name_at));
     let mut command = &root;
     let (mut words, mut moved) = (arguments[..1].to_vec(), Vec::new());
     let mut rest = &arguments[1..];
@@ -32,8 +44,7 @@ pub fn after_command(arguments: Vec<OsString>, root: fn() -> Command) -> Vec<OsS
             command = subcommand;
             words.push(word.clone());
         } else if let Some(flag) = flag_of(word) {
-            let has_value = word.as_encoded_bytes().contains(&b'=');
-            length += usize::from(flag.get_action().takes_values() && !has_value);
+            length = length_of(flag, word);
             let Some(written) = rest.get(..length) else { return arguments };
             // A command's own global flag is overridden by a later one only if it stays in place.
             let is_overridden = command.get_arguments().any(|own| own.get_id() == flag.get_id())
@@ -60,10 +71,9 @@ fn long_name(argument: &OsStr) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::grammar;
 
     fn reordered(line: &str) -> Vec<OsString> {
-        after_command(line.split_whitespace().map(OsString::from).collect(), grammar::command)
+        after_command(line.split_whitespace().map(OsString::from).collect())
     }
 
     #[track_caller]

@@ -36,8 +36,8 @@ enum Output {
 }
 
 impl Generate {
-    pub fn run(self, root: Command) -> Outcome {
-        let mut root = root.disable_help_subcommand(true);
+    pub fn run(self) -> Outcome {
+        let mut root = super::grammar::command().disable_help_subcommand(true);
         match self.output {
             Output::Completions { shell } => {
                 // The generator panics if a write fails, as it does on a closed pipe.

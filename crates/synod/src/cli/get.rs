@@ -104,6 +104,7 @@ impl Get {
 
 /// Delete keys and print the number deleted
 #[derive(Args, Debug)]
+#[command(aliases = ["delete", "rm"])]
 #[command(after_help = "Examples:
   synod del greeting
   synod del services/old/ --prefix")]

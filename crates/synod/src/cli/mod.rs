@@ -98,7 +98,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::sync::LazyLock;
 
-use clap::{Parser, Subcommand};
+use clap::{Args, Parser, Subcommand};
 use synod_base::version::Build;
 
 use crate::allocator;
@@ -110,7 +110,8 @@ type Outcome = Result<(), Failure>;
 /// One replicated server for the clients of etcd, Redis, Kafka, S3 and Consul, with MySQL sharding,
 /// tables, locks, task queues, a gateway and MapReduce.
 #[derive(Parser, Debug)]
-#[command(name = "synod", version = VERSION.as_str(), max_term_width = 100, after_help = EXAMPLES)]
+#[command(name = "synod", version = VERSION.as_str(), after_help = EXAMPLES)]
+#[command(max_term_width = grammar::HELP_WIDTH)]
 struct Cli {
     #[command(subcommand)]
     command: Command,
@@ -129,82 +130,95 @@ Connection flags such as --endpoints and --user can come before or after the com
 Exit codes: 0 success, 1 failure, 2 usage error; 130 if Ctrl-C interrupted a job or the wait for a
 lock. When `synod lock` runs a command, it exits with that command's exit code.";
 
-#[derive(Subcommand, Debug)]
-enum Command {
-    Up(up::Up),
-    Server(server::ServerCommand),
-    Etcd(etcd::Etcd),
-    Minio(minio::Minio),
-    Run(run::Run),
-    Streaming(streaming::Streaming),
-    Hadoop(streaming::Hadoop),
-    Pipeline(pipeline::Pipeline),
-    Jobs(jobs::Jobs),
-    Worker(worker::Worker),
-    Put(put::Put),
-    Get(get::Get),
-    #[command(aliases = ["delete", "rm"])]
-    Del(get::Del),
-    Watch(watch::Watch),
-    Txn(txn::Txn),
-    Compact(compact::Compact),
-    #[command(name = "leases")]
-    Lease(lease::Lease),
-    Lock(lock::Lock),
-    #[command(name = "counters")]
-    Counter(counter::CounterCommand),
-    #[command(name = "ids")]
-    Id(id::Id),
-    Tasks(tasks::Tasks),
-    Work(work::Work),
-    Workflows(workflows::WorkflowsCommand),
-    Services(services::Services),
-    Gateway(Box<gateway::GatewayCommand>),
-    Mesh(Box<mesh::Mesh>),
-    Xds(xds::Xds),
-    Elect(elect::Elect),
-    #[command(name = "tables")]
-    Table(table::TableCommand),
-    Topics(topics::Topics),
-    Feeds(feeds::Feeds),
-    Files(files::FileCommands),
-    AccessKeys(access_keys::AccessKeys),
-    Certificates(certificates::Certificates),
-    JoinTokens(join_tokens::JoinTokens),
-    Sql(sql::Sql),
-    Redis(redis::Redis),
-    #[command(name = "sites")]
-    Site(site::Site),
-    Locate(partitions::Locate),
-    Rebalance(partitions::Rebalance),
-    Ring(partitions::RingCommand),
-    #[command(name = "members")]
-    Member(member::MemberCommand),
-    Consensus(consensus::Consensus),
-    #[command(name = "quotas")]
-    Quota(quota::Quota),
-    #[command(name = "backups")]
-    Backup(backup::Backup),
-    #[command(name = "snapshots")]
-    Snapshot(snapshot::Snapshot),
-    Restore(restore::Restore),
-    Promote(promote::Promote),
-    Recover(recover::Recover),
-    GiveUp(give_up::GiveUp),
-    Import(import::Import),
-    Move(Box<moving::Move>),
-    Teams(teams::Teams),
-    Users(auth::Users),
-    Roles(auth::Roles),
-    Auth(auth::Auth),
-    Status(status::Status),
-    Health(health::Health),
-    CanStop(can_stop::CanStop),
-    Upgrade(upgrade::Upgrade),
-    Alerts(alerts::AlertsCommand),
-    Doctor(doctor::Doctor),
-    Explain(explain::Explain),
-    Generate(generate::Generate),
+/// Adds the flags, the help and the subcommands of one top-level command.
+type Definition = fn(clap::Command) -> clap::Command;
+
+/// Declares the top-level commands.
+macro_rules! commands {
+    ($($name:literal => $variant:ident($arguments:ty),)*) => {
+        #[derive(Subcommand, Debug)]
+        enum Command {
+            $(#[command(name = $name)] $variant($arguments),)*
+        }
+
+        /// An invocation builds only the command that it names, because building all would triple its time.
+        const DEFINITIONS: &[(&str, Definition)] = &[$(($name, <$arguments>::augment_args),)*];
+
+        impl Command {
+            fn run(self) -> Outcome {
+                match self {
+                    $(Command::$variant(command) => command.run(),)*
+                }
+            }
+        }
+    };
+}
+
+commands! {
+    "up" => Up(up::Up),
+    "server" => Server(server::ServerCommand),
+    "etcd" => Etcd(etcd::Etcd),
+    "minio" => Minio(minio::Minio),
+    "run" => Run(run::Run),
+    "streaming" => Streaming(streaming::Streaming),
+    "hadoop" => Hadoop(streaming::Hadoop),
+    "pipeline" => Pipeline(pipeline::Pipeline),
+    "jobs" => Jobs(jobs::Jobs),
+    "worker" => Worker(worker::Worker),
+    "put" => Put(put::Put),
+    "get" => Get(get::Get),
+    "del" => Del(get::Del),
+    "watch" => Watch(watch::Watch),
+    "txn" => Txn(txn::Txn),
+    "compact" => Compact(compact::Compact),
+    "leases" => Lease(lease::Lease),
+    "lock" => Lock(lock::Lock),
+    "counters" => Counter(counter::CounterCommand),
+    "ids" => Id(id::Id),
+    "tasks" => Tasks(tasks::Tasks),
+    "work" => Work(work::Work),
+    "workflows" => Workflows(workflows::WorkflowsCommand),
+    "services" => Services(services::Services),
+    "gateway" => Gateway(Box<gateway::GatewayCommand>),
+    "mesh" => Mesh(Box<mesh::Mesh>),
+    "xds" => Xds(xds::Xds),
+    "elect" => Elect(elect::Elect),
+    "tables" => Table(table::TableCommand),
+    "topics" => Topics(topics::Topics),
+    "feeds" => Feeds(feeds::Feeds),
+    "files" => Files(files::FileCommands),
+    "access-keys" => AccessKeys(access_keys::AccessKeys),
+    "certificates" => Certificates(certificates::Certificates),
+    "join-tokens" => JoinTokens(join_tokens::JoinTokens),
+    "sql" => Sql(sql::Sql),
+    "redis" => Redis(redis::Redis),
+    "sites" => Site(site::Site),
+    "locate" => Locate(partitions::Locate),
+    "rebalance" => Rebalance(partitions::Rebalance),
+    "ring" => Ring(partitions::RingCommand),
+    "members" => Member(member::MemberCommand),
+    "consensus" => Consensus(consensus::Consensus),
+    "quotas" => Quota(quota::Quota),
+    "backups" => Backup(backup::Backup),
+    "snapshots" => Snapshot(snapshot::Snapshot),
+    "restore" => Restore(restore::Restore),
+    "promote" => Promote(promote::Promote),
+    "recover" => Recover(recover::Recover),
+    "give-up" => GiveUp(give_up::GiveUp),
+    "import" => Import(import::Import),
+    "move" => Move(Box<moving::Move>),
+    "teams" => Teams(teams::Teams),
+    "users" => Users(auth::Users),
+    "roles" => Roles(auth::Roles),
+    "auth" => Auth(auth::Auth),
+    "status" => Status(status::Status),
+    "health" => Health(health::Health),
+    "can-stop" => CanStop(can_stop::CanStop),
+    "upgrade" => Upgrade(upgrade::Upgrade),
+    "alerts" => Alerts(alerts::AlertsCommand),
+    "doctor" => Doctor(doctor::Doctor),
+    "explain" => Explain(explain::Explain),
+    "generate" => Generate(generate::Generate),
 }
 
 /// Does what the arguments say.
@@ -213,7 +227,7 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
         Ok(arguments) => arguments,
         Err(failure) => return failure.report(),
     };
-    let arguments = connection_flags::after_command(arguments, grammar::command);
+    let arguments = connection_flags::after_command(arguments);
     // A node may be about to create that file.
     let is_node =
         |name: &OsString| matches!(name.to_str(), Some("server" | "up" | "etcd" | "minio"));
@@ -243,73 +257,7 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
     if cli.command.opens_many_files() {
         open_files::raise_limit();
     }
-    let outcome = match cli.command {
-        Command::Up(command) => command.run(),
-        Command::Server(command) => command.run(),
-        Command::Etcd(command) => command.run(),
-        Command::Minio(command) => command.run(),
-        Command::Run(command) => command.run(),
-        Command::Streaming(command) => command.run(),
-        Command::Hadoop(command) => command.run(),
-        Command::Pipeline(command) => command.run(),
-        Command::Jobs(command) => command.run(),
-        Command::Worker(command) => command.run(),
-        Command::Put(command) => command.run(),
-        Command::Get(command) => command.run(),
-        Command::Del(command) => command.run(),
-        Command::Watch(command) => command.run(),
-        Command::Txn(command) => command.run(),
-        Command::Compact(command) => command.run(),
-        Command::Lease(command) => command.run(),
-        Command::Lock(command) => command.run(),
-        Command::Counter(command) => command.run(),
-        Command::Id(command) => command.run(),
-        Command::Tasks(command) => command.run(),
-        Command::Workflows(command) => command.run(),
-        Command::Work(command) => command.run(),
-        Command::Services(command) => command.run(),
-        Command::Gateway(command) => command.run(),
-        Command::Mesh(command) => command.run(),
-        Command::Xds(command) => command.run(),
-        Command::Elect(command) => command.run(),
-        Command::Table(command) => command.run(),
-        Command::Topics(command) => command.run(),
-        Command::Files(command) => command.run(),
-        Command::AccessKeys(command) => command.run(),
-        Command::Certificates(command) => command.run(),
-        Command::JoinTokens(command) => command.run(),
-        Command::Sql(command) => command.run(),
-        Command::Site(command) => command.run(),
-        Command::Locate(command) => command.run(),
-        Command::Rebalance(command) => command.run(),
-        Command::Ring(command) => command.run(),
-        Command::Member(command) => command.run(),
-        Command::Consensus(command) => command.run(),
-        Command::Feeds(command) => command.run(),
-        Command::Quota(command) => command.run(),
-        Command::Backup(command) => command.run(),
-        Command::Snapshot(command) => command.run(),
-        Command::Restore(command) => command.run(),
-        Command::Promote(command) => command.run(),
-        Command::Recover(command) => command.run(),
-        Command::GiveUp(command) => command.run(),
-        Command::Import(command) => command.run(),
-        Command::Move(command) => command.run(),
-        Command::Redis(command) => command.run(),
-        Command::Teams(command) => command.run(),
-        Command::Users(command) => command.run(),
-        Command::Roles(command) => command.run(),
-        Command::Auth(command) => command.run(),
-        Command::Status(command) => command.run(),
-        Command::Health(command) => command.run(),
-        Command::CanStop(command) => command.run(),
-        Command::Upgrade(command) => command.run(),
-        Command::Alerts(command) => command.run(),
-        Command::Doctor(command) => command.run(),
-        Command::Explain(command) => command.run(),
-        Command::Generate(command) => command.run(grammar::command()),
-    };
-    let outcome = outcome.map_err(|failure| denied::explain(failure, arguments));
+    let outcome = cli.command.run().map_err(|failure| denied::explain(failure, arguments));
     outcome.map_or_else(Failure::report, |()| ExitCode::SUCCESS)
 }
 

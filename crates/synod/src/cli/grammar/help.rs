@@ -2,6 +2,8 @@
 
 use clap::Command;
 
+use super::HELP_WIDTH;
+
 /// Every top-level command is in exactly one group.
 pub const GROUPS: [(&str, &str); 10] = [
     ("Server", "up server etcd minio"),
@@ -27,7 +29,7 @@ pub fn grouped(root: Command) -> Command {
             Some(Command::new(name).about(root.find_subcommand(name)?.get_about()?.clone()))
         });
         let group = Command::new(title).subcommands(entries).disable_help_subcommand(true);
-        let list = group.max_term_width(100).help_template("{subcommands}").render_help();
+        let list = group.max_term_width(HELP_WIDTH).help_template("{subcommands}").render_help();
         template += &format!("{style}{title} commands:{style:#}\n{}\n", list.ansi());
     }
     template += &format!("{style}Options:{style:#}\n{{options}}{{after-help}}");

@@ -13,15 +13,29 @@ use std::ffi::OsString;
 
 use clap::{Command, CommandFactory, FromArgMatches};
 
-use super::Cli;
+use super::{Cli, DEFINITIONS};
+
+pub const HELP_WIDTH: usize = 100;
 
 /// The tree of commands, with all aliases.
 pub fn command() -> Command {
     with_aliases(Cli::command())
 }
 
+/// As much of the tree as an invocation needs whose first word is `word`.
+pub fn command_for(word: Option<&OsString>) -> Command {
+    let word = word.and_then(|word| word.to_str());
+    let is_named =
+        |name: &str| word.is_some_and(|word| word == name || Some(word) == singular_alias_of(name));
+    let Some((name, define)) = DEFINITIONS.iter().find(|(name, _)| is_named(name)) else {
+        return command();
+    };
+    let root = Command::new("synod").max_term_width(HELP_WIDTH).subcommand_required(true);
+    with_aliases(root.subcommand(define(Command::new(name))))
+}
+
 pub fn parse(arguments: Vec<OsString>) -> Result<Cli, clap::Error> {
-    let mut root = command();
+    let mut root = command_for(arguments.get(1));
     // Laying out the help takes time, which an invocation that names a command can skip.
     if arguments.get(1).is_none_or(|word| root.find_subcommand(word).is_none()) {
         root = help::grouped(root);
@@ -34,12 +48,14 @@ fn with_aliases(parent: Command) -> Command {
     parent.mut_subcommands(|command| {
         let name = command.get_name();
         let synonyms = VERBS.iter().filter(|(verb, _)| *verb == name).flat_map(|(_, all)| *all);
-        let plural = COLLECTIONS.iter().find(|noun| **noun == name);
-        let singular = plural.and_then(|noun| singular_of(noun));
-        let mut aliases = Vec::from_iter(synonyms.copied().chain(singular));
+        let mut aliases = Vec::from_iter(synonyms.copied().chain(singular_alias_of(name)));
         aliases.retain(|alias| command.get_all_aliases().all(|own| own != *alias));
         with_aliases(command.aliases(aliases))
     })
+}
+
+fn singular_alias_of(name: &str) -> Option<&'static str> {
+    singular_of(COLLECTIONS.iter().find(|noun| **noun == name)?)
 }
 
 fn singular_of(noun: &str) -> Option<&str> {

@@ -3,7 +3,7 @@
 use clap::Command;
 
 use super::help::GROUPS;
-use super::{COLLECTIONS, VERBS, command, singular_of};
+use super::{COLLECTIONS, VERBS, command, command_for, singular_of};
 
 /// Commands with subcommands that are not collections, and so are not plural.
 const SUBSYSTEMS: &str = "auth, consensus, gateway, generate, import, mesh, move, redis, sql, \
@@ -131,4 +131,18 @@ fn the_help_uses_canonical_names() {
             true
         })
     });
+}
+
+#[test]
+fn a_command_that_is_built_alone_equals_that_of_the_whole_tree() {
+    let whole = command();
+    for expected in whole.get_subcommands() {
+        for word in expected.get_all_aliases().chain([expected.get_name()]) {
+            let root = command_for(Some(&word.into()));
+            // The whole tree also numbers its commands, to order them in its help.
+            let text = |own: &Command| format!("{:?}", own.clone().display_order(0));
+            assert!(root.find_subcommand(word).map(text) == Some(text(expected)), "{word}");
+        }
+        assert_eq!(command_for(Some(&expected.get_name().into())).get_subcommands().count(), 1);
+    }
 }
