@@ -105,7 +105,7 @@ pub(super) fn run_one(
 }
 
 /// Most of the gate's tests wait for elections, leases or syncs.
-const GATE_TESTS_PER_CORE: usize = 4;
+const GATE_TESTS_PER_CORE: usize = 3;
 /// Many of an area's tests keep several processes busy.
 const AREA_TESTS_PER_CORE: usize = 2;
 /// Memory and the disk do not grow with the number of cores.
