@@ -36,6 +36,9 @@ const MAX_PRINTED_VIOLATIONS: usize = 5;
 /// With this many seeds, every fault and every counted event must have occurred.
 const FULL_COVERAGE_SEEDS: u64 = 100;
 
+/// An event can be too rare for that, so a run that lacks one continues up to this many seeds.
+const MAX_COVERAGE_SEEDS: u64 = 500;
+
 /// Runs the seeds; the exit code is 1 if any promise was broken.
 #[must_use]
 pub fn run_seeds(args: &SimArgs) -> i32 {
@@ -45,20 +48,29 @@ pub fn run_seeds(args: &SimArgs) -> i32 {
     let mut seeds = 0;
     let own = args.clone();
     let mut repeated = Some(thread::spawn(move || run_or_panic(&own, own.first)));
-    in_order(args, |report| {
-        if let Some(repeated) = repeated.take() {
-            let repeated = repeated.join().expect("a panic in a seed is caught");
-            violations += usize::from(!is_deterministic(&repeated, &report));
-        }
-        simulated += report.simulated as f64 / HOUR;
-        for (name, count) in &report.counters {
-            *counters.entry(name).or_default() += count;
-        }
-        violations += report.violations.len();
-        show(args, &report);
-        seeds += 1;
-        !(args.until_failure && violations > 0)
-    });
+    let mut batch = args.clone();
+    loop {
+        in_order(&batch, |report| {
+            if let Some(repeated) = repeated.take() {
+                let repeated = repeated.join().expect("a panic in a seed is caught");
+                violations += usize::from(!is_deterministic(&repeated, &report));
+            }
+            simulated += report.simulated as f64 / HOUR;
+            for (name, count) in &report.counters {
+                *counters.entry(name).or_default() += count;
+            }
+            violations += report.violations.len();
+            show(args, &report);
+            seeds += 1;
+            !(args.until_failure && violations > 0)
+        });
+        let may_continue =
+            !args.until_failure && (FULL_COVERAGE_SEEDS..MAX_COVERAGE_SEEDS).contains(&seeds);
+        let missing = counters.iter().find(|(_, count)| **count == 0);
+        let Some((name, _)) = missing.filter(|_| may_continue) else { break };
+        println!("sim: no {name} in {seeds} seeds; running {FULL_COVERAGE_SEEDS} more");
+        (batch.first, batch.seeds) = (args.first + seeds, FULL_COVERAGE_SEEDS);
+    }
     if seeds >= FULL_COVERAGE_SEEDS {
         for (name, _) in counters.iter().filter(|(_, count)| **count == 0) {
             println!("sim: in {seeds} seeds there was not one {name}: nothing was learnt about it");
