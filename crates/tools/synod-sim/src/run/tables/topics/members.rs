@@ -98,7 +98,7 @@ pub(super) async fn consumer_member(mut client: Client) {
             let result = client.retry(&request, |response| response.error).await;
             if ErrorCode::of(&result) == ErrorCode::FENCED_MEMBER_EPOCH {
                 client.checker.open().on_assigned(None, &id, &[]);
-                if was_advanced_without(&mut client, &request, &owned).await {
+                if was_advanced_without(&mut client, &id, request.member_epoch, &owned).await {
                     break;
                 }
             }
@@ -127,21 +127,25 @@ pub(super) async fn consumer_member(mut client: Client) {
 
 /// Heartbeats have no sequence numbers. One that timed out can arrive after its successors, and report a
 /// partition as given up. The member then has a later epoch without that partition, and must be fenced.
-async fn was_advanced_without(
-    client: &mut Client,
-    request: &ConsumerGroupHeartbeatRequest,
-    owned: &[i32],
-) -> bool {
-    let describe =
-        ConsumerGroupDescribeRequest { group_ids: vec![CONSUMER.into()], ..Default::default() };
-    let response = client.retry(&describe, |response| response.groups[0].error).await;
-    response.iter().flat_map(|response| &response.groups[0].members).any(|member| {
-        let is_assigned =
-            |index| member.assignment.topics.iter().any(|own| own.partitions.contains(index));
-        member.member_id == request.member_id
-            && member.member_epoch > request.member_epoch
-            && !owned.iter().all(is_assigned)
+async fn was_advanced_without(client: &mut Client, id: &str, epoch: i32, owned: &[i32]) -> bool {
+    with_later_epoch(client, CONSUMER, id, epoch).await.is_some_and(|member| {
+        let topics = &member.assignment.topics;
+        !owned.iter().all(|index| topics.iter().any(|topic| topic.partitions.contains(index)))
     })
+}
+
+/// Describes the member if the coordinator has advanced it beyond `epoch`.
+async fn with_later_epoch(
+    client: &mut Client,
+    group: &str,
+    id: &str,
+    epoch: i32,
+) -> Option<DescribedConsumer> {
+    let describe =
+        ConsumerGroupDescribeRequest { group_ids: vec![group.into()], ..Default::default() };
+    let response = client.retry(&describe, |response| response.groups[0].error).await.ok()?;
+    let mut members = response.groups.into_iter().flat_map(|group| group.members);
+    members.find(|member| member.member_id == id && member.member_epoch > epoch)
 }
 
 /// Checks the offset of one owned partition, and commits a new one.
@@ -165,7 +169,12 @@ pub(super) async fn commit(
         ..Default::default()
     };
     let code = ErrorCode::of(&client.call(&request, |response| only(&response.topics).error).await);
-    client.expect("OffsetCommit", code, if group == CONSUMER { &[] } else { &REJOIN });
+    // A heartbeat that timed out may have advanced the member since its last response.
+    let is_rightly_stale = code == ErrorCode::STALE_MEMBER_EPOCH
+        && with_later_epoch(client, group, id, generation).await.is_some();
+    if !is_rightly_stale {
+        client.expect("OffsetCommit", code, if group == CONSUMER { &[] } else { &REJOIN });
+    }
     let mut checker = client.checker.open();
     checker.end_commit((group, index), offset, code);
     checker.require(!is_outdated || code != ErrorCode::NONE, "group-owner", || {
