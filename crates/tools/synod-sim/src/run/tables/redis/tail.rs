@@ -1,9 +1,10 @@
-//! Asynchronous commit: clients append numbers to one list, and learn which number came before theirs. They
-//! also write rows. The final list and table show what was lost.
+//! Asynchronous commit: clients append numbers to one list, and learn which number came before theirs. Others
+//! send plain `RPUSH` to a list of their own, because scripts and transactions never run on their connection's
+//! thread. They also write rows. The final lists and the table show what was lost.
 //!
 //! - `async-order`: a number has survived without its predecessor, is there twice, or was never sent.
 //! - `async-bound`: the numbers that were lost together were acknowledged over too long a time.
-//! - `async-wait`: a number is lost although a later `WAIT`, or its own transaction, has waited for it.
+//! - `async-wait`: a number is lost although a later `WAIT` has waited for it.
 //! - `async-rows`: an acknowledged row is lost.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,6 +30,7 @@ pub(in crate::run::tables) const COUNTED: &str =
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct TailHistory {
+    own_lists: Vec<String>,
     sent: BTreeSet<u64>,
     acknowledged: BTreeMap<u64, Append>,
     committed: BTreeSet<u64>,
@@ -37,8 +39,10 @@ pub(super) struct TailHistory {
 
 #[derive(Clone, Copy, Debug)]
 struct Append {
-    /// 0 if the list was empty.
+    /// 0 if the list was empty, or if a plain `RPUSH` cannot tell.
     predecessor: u64,
+    /// The list's length after a plain `RPUSH`.
+    length: Option<u64>,
     sent_at: Instant,
     acknowledged_at: Instant,
 }
@@ -55,8 +59,10 @@ impl Endpoint {
                 pause(&mut forked, 300).await;
             }
         });
-        for _ in 0..2 {
-            tasks.spawn(self.clone().append_numbers(rng.fork()));
+        let own_list = format!("own-{}", self.checker.open().number());
+        self.checker.open().observations.tail.own_lists.push(own_list.clone());
+        for own_list in [None, None, Some(own_list)] {
+            tasks.spawn(self.clone().append_numbers(rng.fork(), own_list));
         }
         tasks.spawn(self.clone().write_rows(rng.fork()));
     }
@@ -67,10 +73,14 @@ impl Endpoint {
         if open > 0 {
             return Some(format!("{open} clients still wait for a reply"));
         }
-        let list = match Connection::new(self).ask(&["LRANGE", LIST, "0", "-1"]).await {
-            Ok(reply) => Vec::from_iter(items(reply).iter().map(number)),
-            Err(failure) => return Some(format!("cannot read the list: {failure:?}")),
-        };
+        let own_lists = self.checker.open().observations.tail.own_lists.clone();
+        let mut lists = Vec::new();
+        for key in own_lists.iter().map(String::as_str).chain([LIST]) {
+            match Connection::new(self).ask(&["LRANGE", key, "0", "-1"]).await {
+                Ok(reply) => lists.push(Vec::from_iter(items(reply).iter().map(number))),
+                Err(failure) => return Some(format!("cannot read the list {key}: {failure:?}")),
+            }
+        }
         let rows = self.checker.open().observations.tail.rows.clone();
         for key in rows {
             match self.router.get_row(TABLE, key).await {
@@ -80,15 +90,17 @@ impl Endpoint {
                 Err(error) => return Some(format!("cannot read the row {key}: {error}")),
             }
         }
-        self.checker.open().check_tail(&list);
+        self.checker.open().check_tail(&lists);
         None
     }
 
-    async fn append_numbers(self, mut rng: Rng) {
+    async fn append_numbers(self, mut rng: Rng, own_list: Option<String>) {
         self.wait_for_table(&mut rng).await;
         let (mut redis, mut unconfirmed) = (Connection::new(&self), Vec::new());
+        let mut last = None;
         while !self.checker.open().is_closed {
-            unconfirmed.extend(append(&mut redis, &mut rng).await);
+            last = append(&mut redis, &mut rng, own_list.as_deref(), last).await;
+            unconfirmed.extend(last);
             if rng.u32(..40) == 0 {
                 match redis.ask(&["WAIT", "0", "0"]).await {
                     Ok(_) => {
@@ -126,26 +138,35 @@ impl Endpoint {
     }
 }
 
-/// Returns the number if it was acknowledged.
-async fn append(redis: &mut Connection, rng: &mut Rng) -> Option<u64> {
+/// Returns the number if it was acknowledged. `last` is the result of this client's previous call.
+async fn append(
+    redis: &mut Connection,
+    rng: &mut Rng,
+    own_list: Option<&str>,
+    last: Option<u64>,
+) -> Option<u64> {
     let (new, sent_at) = (redis.checker.open().number(), Instant::now());
     redis.checker.open().observations.tail.sent.insert(new);
-    let (word, way) = (new.to_string(), rng.u32(..40));
-    let reply = match way {
-        0 => redis.ask(&["EVAL", APPEND_AND_WAIT, "1", LIST, &word]).await,
-        1..10 => append_in_transaction(redis, &word).await,
-        _ => redis.ask(&["EVAL", APPEND, "1", LIST, &word]).await,
+    let word = new.to_string();
+    let reply = match own_list {
+        Some(list) => redis.ask(&["RPUSH", list, &word]).await,
+        None if rng.u32(..4) == 0 => append_in_transaction(redis, &word).await,
+        None => redis.ask(&["EVAL", APPEND, "1", LIST, &word]).await,
     };
     let mut checker = redis.checker.open();
     let history = &mut checker.observations.tail;
     if reply == Err(Failure::NotDone) {
         history.sent.remove(&new);
     }
-    let predecessor = number(&reply.ok()?);
-    history
-        .acknowledged
-        .insert(new, Append { predecessor, sent_at, acknowledged_at: Instant::now() });
-    history.committed.extend((way == 0).then_some(new));
+    let returned = number(&reply.ok()?);
+    let (predecessor, length) = if own_list.is_some() {
+        let is_adjacent = |last: &u64| history.acknowledged[last].length == Some(returned - 1);
+        (last.filter(is_adjacent).unwrap_or(0), Some(returned))
+    } else {
+        (returned, None)
+    };
+    let append = Append { predecessor, length, sent_at, acknowledged_at: Instant::now() };
+    history.acknowledged.insert(new, append);
     checker.count("appends");
     Some(new)
 }
@@ -158,14 +179,17 @@ async fn append_in_transaction(redis: &mut Connection, word: &str) -> CommandRes
 }
 
 impl TableChecker {
-    fn check_tail(&mut self, list: &[u64]) {
+    fn check_tail(&mut self, lists: &[Vec<u64>]) {
         let history = self.observations.tail.clone();
         let mut kept = BTreeSet::new();
-        for (&before, &number) in [0].iter().chain(list).zip(list) {
-            let follows =
-                history.acknowledged.get(&number).is_none_or(|one| one.predecessor == before);
-            let is_right = follows && history.sent.contains(&number) && kept.insert(number);
-            self.require(is_right, "async-order", || format!("{number} follows {before}"));
+        for list in lists {
+            for ((&before, &number), length) in [0].iter().chain(list).zip(list).zip(1..) {
+                let follows = history.acknowledged.get(&number).is_none_or(|append| {
+                    append.length.map_or(append.predecessor == before, |known| known == length)
+                });
+                let is_right = follows && history.sent.contains(&number) && kept.insert(number);
+                self.require(is_right, "async-order", || format!("{number} follows {before}"));
+            }
         }
         let lost =
             |number: u64| history.acknowledged.get(&number).filter(|_| !kept.contains(&number));
@@ -186,8 +210,6 @@ const TABLE: &str = "kept";
 
 const APPEND: &str = "local last = redis.call('lindex', KEYS[1], -1) \
     redis.call('rpush', KEYS[1], ARGV[1]) return last";
-const APPEND_AND_WAIT: &str = "local last = redis.call('lindex', KEYS[1], -1) \
-    redis.call('rpush', KEYS[1], ARGV[1]) redis.call('wait', 0, 0) return last";
 
 /// The promised second, on a leader whose clock is slow.
 const MAX_PERIOD: Duration = Duration::from_millis(1_100);
