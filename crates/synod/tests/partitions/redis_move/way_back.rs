@@ -85,8 +85,11 @@ fn a_new_leader_does_not_empty_redis_and_the_finish_disconnects_waiting_clients(
         let mut finish = moving.command("finish --stop-writes --max-pause 20s");
         finish.output().unwrap().status.success().then_some(())
     });
-    for client in [&mut blocked, &mut subscriber] {
-        assert_eq!(client.try_receive().unwrap_err().kind(), std::io::ErrorKind::UnexpectedEof);
+    assert_eq!(subscriber.try_receive().unwrap_err().kind(), std::io::ErrorKind::UnexpectedEof);
+    // A pop that runs again between the freeze and the disconnection is refused, like any write.
+    match blocked.try_receive() {
+        Ok(Reply::Error(message)) => assert!(message.starts_with(b"READONLY"), "{message:?}"),
+        other => assert_eq!(other.unwrap_err().kind(), std::io::ErrorKind::UnexpectedEof),
     }
 }
 
