@@ -141,7 +141,7 @@ macro_rules! commands {
             $(#[command(name = $name)] $variant($arguments),)*
         }
 
-        /// An invocation builds only the command that it names, because building all would triple its time.
+        /// An invocation builds only the command that it names, because building all of them is slow.
         const DEFINITIONS: &[(&str, Definition)] = &[$(($name, <$arguments>::augment_args),)*];
 
         impl Command {

@@ -36,7 +36,7 @@ const MAX_PRINTED_VIOLATIONS: usize = 5;
 /// With this many seeds, every fault and every counted event must have occurred.
 const FULL_COVERAGE_SEEDS: u64 = 100;
 
-/// An event can be too rare for that, so a run that lacks one continues up to this many seeds.
+/// A run that has not yet seen some rare event continues up to this many seeds.
 const MAX_COVERAGE_SEEDS: u64 = 500;
 
 /// Runs the seeds; the exit code is 1 if any promise was broken.

@@ -22,7 +22,7 @@ pub fn command() -> Command {
     with_aliases(Cli::command())
 }
 
-/// As much of the tree as an invocation needs whose first word is `word`.
+/// A tree with only the top-level command that `word` names, or the whole tree if it names none.
 pub fn command_for(word: Option<&OsString>) -> Command {
     let word = word.and_then(|word| word.to_str());
     let is_named =

@@ -1,6 +1,6 @@
 //! Asynchronous commit: clients append numbers to one list, and learn which number came before theirs. Others
 //! send plain `RPUSH` to a list of their own, because scripts and transactions never run on their
-//! connection's thread. They also write rows. The final lists and the table show what was lost.
+//! connection's thread. Each node also writes rows. The final lists and the table show what was lost.
 //!
 //! - `async-order`: a number has survived without its predecessor, is there twice, or was never sent.
 //! - `async-bound`: the numbers that were lost together were acknowledged over too long a time.
