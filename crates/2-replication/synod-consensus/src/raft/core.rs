@@ -25,6 +25,7 @@ use synod_base::{
 
 use super::admission::{self, Admission};
 use super::log::MemoryLog;
+use super::probes::OmittedProbes;
 use super::timeout::ElectionTimeout;
 use super::{convert, membership, outgoing, start, wire};
 use crate::core::{
@@ -46,6 +47,7 @@ pub(crate) struct RaftCore {
     /// Not handed out yet.
     committed: VecDeque<Entry>,
     peer_commits: PeerCommits,
+    omitted_probes: OmittedProbes,
     /// As last handed out to be written.
     hard_state: HardState,
     /// The last term that is known to have a committed entry. It saves `status` a lookup in the log.
@@ -68,6 +70,7 @@ impl RaftCore {
         let mut core = RaftCore {
             epoch,
             peer_commits: PeerCommits::new(NodeId(node.raft.id)),
+            omitted_probes: OmittedProbes::default(),
             node,
             timeout: ElectionTimeout::new(seed, election_ticks),
             writes: WritesInFlight::default(),
@@ -276,10 +279,14 @@ impl Core for RaftCore {
             self.suspect_leader(self.membership.campaign_delay_ticks(me, from, heartbeat));
         }
         self.timeout.shorten_after_split_vote(&mut self.node, &message);
-        if message.get_msg_type() == MessageType::MsgSnapshot {
-            self.step_snapshot(message);
-        } else {
-            self.step_raft(message);
+        match message.get_msg_type() {
+            MessageType::MsgSnapshot => self.step_snapshot(message),
+            MessageType::MsgHeartbeatResponse => {
+                let earlier_count = self.node.raft.msgs.len();
+                self.step_raft(message);
+                self.omitted_probes.omit_first(&mut self.node.raft, earlier_count);
+            }
+            _ => self.step_raft(message),
         }
         self.timeout.apply_to(&mut self.node);
         Ok(())

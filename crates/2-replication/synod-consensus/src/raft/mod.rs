@@ -16,6 +16,7 @@ mod core;
 mod log;
 mod membership;
 mod outgoing;
+mod probes;
 mod start;
 mod timeout;
 mod wire;

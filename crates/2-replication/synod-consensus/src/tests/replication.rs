@@ -1,10 +1,10 @@
 //! What is committed, when, and how followers catch up.
 
 use bytes::Bytes;
-use synod_base::{Entry, EntryKind, LogIndex, NodeId, Term};
+use synod_base::{ConsensusProtocol, Entry, EntryKind, LogIndex, NodeId, Term};
 
 use super::cluster::{Cluster, for_each_protocol};
-use super::host::{Disk, first_disk};
+use super::host::{Disk, TICKS, first_disk};
 use crate::core::*;
 use crate::limits;
 
@@ -29,6 +29,21 @@ fn many_payloads_make_one_message_to_each_follower() {
         cluster.host(1).process_outputs();
         assert_eq!(cluster.host(1).outbox.len(), 2);
     });
+}
+
+#[test]
+fn raft_looks_for_a_lost_append_at_the_second_heartbeat_without_progress() {
+    let mut cluster = Cluster::led_by(ConsensusProtocol::Raft, 3, &[1, 2, 3], 1);
+    for payload in ["first", "second"] {
+        cluster.propose(1, payload).unwrap();
+        cluster.process_all();
+        cluster.network.clear();
+        cluster.message_count = 0;
+        cluster.run_ticks(TICKS.heartbeat as usize);
+        assert_eq!(cluster.message_count, 4, "two heartbeats and their responses");
+        cluster.run_ticks(TICKS.heartbeat as usize);
+        assert_eq!(cluster.host(3).payloads().last().unwrap(), payload);
+    }
 }
 
 #[test]
