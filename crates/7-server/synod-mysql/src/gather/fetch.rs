@@ -69,8 +69,9 @@ impl Run<'_, '_> {
             if gathering.is_required(at) {
                 return Err(SqlError::refused(format_args!(
                     "with the rows of `{}` it would copy more than {max_bytes} bytes into temporary tables; \
-                     add conditions, or raise --sql-max-gather-bytes. It needs these tables because {}",
+                     {}, or raise --sql-max-gather-bytes. It needs these tables because {}",
                     gathering.table(at),
+                    gathering.remedy(at),
                     self.reason
                 )));
             }

@@ -34,6 +34,7 @@ fn a_table_above_the_size_limit_is_counted_and_sorted_through_joins_with_small_o
         require(&mut sides, generator.all("load"));
         let copies_all = sides[0].error("SELECT BIT_XOR(id) FROM issues");
         assert_eq!(copies_all.code, code::NOT_SUPPORTED);
+        check_shown_average(&mut sides);
         let mut sequences = vec![(generator.all("known"), false)];
         for _ in 0..STATEMENTS_PER_SEED {
             let kind = generator.choose("list_kind");
@@ -51,6 +52,23 @@ fn a_table_above_the_size_limit_is_counted_and_sorted_through_joins_with_small_o
         }
     }
     assert!(differences.is_empty(), "{}", differences.join("\n"));
+}
+
+/// Where a quotient cannot stand for the `AVG`, the query is refused, and the remedy in the message works.
+fn check_shown_average([router, server]: &mut [Client; 2]) {
+    let query = |average: &str| {
+        format!(
+            "SELECT (SELECT {average} FROM issues WHERE project_id = p.id) * 100 FROM projects p ORDER BY id"
+        )
+    };
+    let (average, quotient) = (query("AVG(status_id)"), query("SUM(status_id) / COUNT(status_id)"));
+    if server.text("SELECT 2 / 3 * 100") == "66.6700" {
+        let message = router.error(average).message;
+        assert!(message.contains("write SUM(x) / COUNT(x) for AVG(x)"), "{message}");
+    } else {
+        assert_eq!(router.rows(&average), server.rows(&average));
+    }
+    assert_eq!(router.rows(&quotient), server.rows(&quotient));
 }
 
 fn require(sides: &mut [Client; 2], cases: Vec<Case>) {

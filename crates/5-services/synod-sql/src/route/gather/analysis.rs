@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::averages::Averages;
 use super::conditions::Restricted;
 use super::names::{Field, Fields, Joined, Names, columns_in};
 use super::reference::{Link, Need, Origin, Reference};
@@ -41,6 +42,8 @@ pub struct Analysis<'c> {
     pub has_volatile_call: bool,
     /// The references that bare names of columns have been traced to.
     pub owners: BTreeMap<Span, usize>,
+    /// Empty unless the servers round quotients.
+    pub averages: Averages,
 }
 
 pub struct CommonTable {
@@ -97,8 +100,12 @@ impl<'c> Analysis<'c> {
             has_outer_aggregate: false,
             has_volatile_call: false,
             owners: BTreeMap::new(),
+            averages: Averages::new(),
         };
         if let Body::Select(select) = &statement.body {
+            if catalog.rounds_quotients() {
+                analysis.averages = analysis.find_averages(select);
+            }
             analysis.block(select, Place { is_result: true, ..Place::default() })?;
             analysis.add_named_columns();
         }

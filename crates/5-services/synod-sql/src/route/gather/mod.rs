@@ -9,6 +9,7 @@
 //! Otherwise the shards may reduce it first (`summary`).
 
 mod analysis;
+mod averages;
 mod broadcast;
 mod conditions;
 mod fetch;

@@ -33,6 +33,8 @@ pub struct Reference<'c> {
     /// It becomes `summary` if the rows are many.
     pub possible_summary: Option<Summary>,
     pub summary: Option<Summary>,
+    /// Only the use of an `AVG` prevents a summary.
+    pub is_copied_for_average: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]

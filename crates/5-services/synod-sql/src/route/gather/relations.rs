@@ -102,6 +102,7 @@ impl<'c> Analysis<'c> {
             satisfied: Vec::new(),
             possible_summary: None,
             summary: None,
+            is_copied_for_average: false,
         };
         reference.shard_key = key.and_then(|name| reference.position(name));
         Some(reference)

@@ -80,6 +80,14 @@ impl<'c> Gathering<'c> {
         !table.skips_locked() && (self.may_stay(at) || table.possible_summary.is_some())
     }
 
+    /// What the client can change so that fewer of the reference's rows are copied.
+    pub fn remedy(&self, at: usize) -> &'static str {
+        match self.analysis.references[at].is_copied_for_average {
+            true => "write SUM(x) / COUNT(x) for AVG(x), add conditions",
+            false => "add conditions",
+        }
+    }
+
     /// Makes the shards reduce the reference's rows. False if they cannot.
     pub fn summarize(&mut self, at: usize) -> bool {
         let is_summarized = self.analysis.summarize(at).is_some();

@@ -25,6 +25,8 @@ pub struct Summary {
     /// The parts of it whose columns may differ within a group.
     pub ignored: Vec<Span>,
     pub totals: Totals,
+    /// It cannot be used, because no quotient stands for one of its averages (`averages.rs`).
+    pub changes_average: bool,
     /// The order within a group, and the number of its rows to copy.
     pub first_rows: Option<(Vec<Text>, u64)>,
     /// The expressions by which the shards group, once the summary is in use.
@@ -39,7 +41,10 @@ impl Analysis<'_> {
                 && self.references[at].locking.is_empty()
                 && self.references[at].page.is_none()
             {
-                self.references[at].possible_summary = self.summary(select, source, names, place);
+                let summary = self.summary(select, source, names, place);
+                let table = &mut self.references[at];
+                table.is_copied_for_average = summary.as_ref().is_some_and(|it| it.changes_average);
+                table.possible_summary = summary.filter(|it| !it.changes_average);
             }
         }
     }

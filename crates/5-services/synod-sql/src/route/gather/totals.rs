@@ -4,6 +4,7 @@
 //! group, and counts as often as the group has rows. A row that an outer join fills with NULL counts once.
 
 use super::analysis::{Analysis, Place};
+use super::averages::Quotient;
 use super::names::{Names, Source};
 use super::summary::Summary;
 use super::text::{Edit, Text};
@@ -43,9 +44,6 @@ impl Analysis<'_> {
         let alias = quote_name(&self.name(source.alias));
         while let Some(expr) = pending.pop() {
             let Op::Aggregate { function, is_distinct } = expr.op else {
-                if self.needs_exact_average(expr, names) {
-                    return None;
-                }
                 pending.extend(&expr.args);
                 continue;
             };
@@ -58,11 +56,16 @@ impl Analysis<'_> {
             let own = self.own_field(value, names).map(|field| field.origin).filter(|origin| {
                 origin.reference == reference && !value.bare_name().is_some_and(is_alias)
             });
-            let totals = &mut summary.totals;
+            let quotient = match function {
+                Aggregate::Avg => self.quotient_for(expr, names),
+                _ => Some(Quotient::Plain),
+            };
+            summary.changes_average |= quotient.is_none();
+            let (quotient, totals) = (quotient.unwrap_or(Quotient::Plain), &mut summary.totals);
             let of_column = own.and_then(|origin| {
                 let (column, mut keys) = (self.column(origin), self.references[reference].keys());
                 if !is_distinct {
-                    return totals.of_column(function, &alias, column, origin.column);
+                    return totals.of_column(function, quotient, &alias, column, origin.column);
                 }
                 let is_id = column.is_integer() && keys.any(|(_, key)| key == [origin.column]);
                 is_id.then(|| totals.count_distinct_ids(&alias, column))
@@ -74,7 +77,7 @@ impl Analysis<'_> {
                 }
                 _ if is_distinct => continue,
                 (_, Aggregate::Min | Aggregate::Max) => continue,
-                _ => self.weighted(function, value, &totals.count(&alias, "*"), names)?,
+                _ => self.weighted(function, quotient, value, &totals.count(&alias, "*"), names)?,
             };
             let position = totals.replacements.len();
             totals.edits.push((expr.span, Edit::Aggregate { reference, position }));
@@ -83,33 +86,6 @@ impl Analysis<'_> {
         }
         self.keep_names(select, place, &mut summary.totals);
         Some(())
-    }
-
-    /// Whether the expression is arithmetic on an `AVG` that a summary would make less exact. A summary
-    /// replaces `AVG` by a quotient of sums, which some servers round before the arithmetic.
-    fn needs_exact_average(&self, expr: &Expr, names: Names<'_>) -> bool {
-        let is_arithmetic = matches!(expr.op, Op::Scalar(Add | Subtract | Multiply | Divide));
-        if !is_arithmetic || !self.planner.catalog.rounds_quotients() {
-            return false;
-        }
-        let is_float = |value: &Expr| {
-            let found = self.resolve(value, names);
-            found.is_some_and(|it| Encoding::of(self.column(it.field.origin)) == Encoding::Float)
-        };
-        let mut pending = Vec::from_iter(&expr.args);
-        while let Some(part) = pending.pop() {
-            match part.op {
-                Op::Aggregate { function: Aggregate::Avg, is_distinct: false }
-                    if !part.args.iter().all(is_float) =>
-                {
-                    return true;
-                }
-                // The query itself drops the further digits here.
-                Op::Scalar(Round) => {}
-                _ => pending.extend(&part.args),
-            }
-        }
-        false
     }
 
     /// A column without an alias is named by its text.
@@ -130,6 +106,7 @@ impl Analysis<'_> {
     fn weighted(
         &self,
         function: Aggregate,
+        quotient: Quotient,
         value: &Expr,
         row_count: &str,
         names: Names<'_>,
@@ -142,7 +119,7 @@ impl Analysis<'_> {
             Aggregate::Count => "CAST(IFNULL(SUM(IF(($) IS NULL, 0, #)), 0) AS SIGNED)",
             _ if !self.can_be_weighted(value, names) => return None,
             Aggregate::Sum => "SUM(($) * #)",
-            Aggregate::Avg => "SUM(($) * #) / SUM(IF(($) IS NULL, 0, #))",
+            Aggregate::Avg => &quotient.of("SUM(($) * #)", "SUM(IF(($) IS NULL, 0, #))"),
             _ => return None,
         };
         let (weight, mut text) = (format!("IFNULL({row_count}, 1)"), Text::default());
@@ -189,6 +166,7 @@ impl Totals {
     fn of_column(
         &mut self,
         function: Aggregate,
+        quotient: Quotient,
         alias: &str,
         column: &ColumnSchema,
         position: usize,
@@ -200,7 +178,8 @@ impl Totals {
             }
             Aggregate::Sum => format!("SUM({})", self.sum(alias, column)?),
             Aggregate::Avg => {
-                format!("SUM({}) / SUM({})", self.sum(alias, column)?, self.count(alias, &name))
+                let sum = format!("SUM({})", self.sum(alias, column)?);
+                quotient.of(&sum, &format!("SUM({})", self.count(alias, &name)))
             }
             Aggregate::Other => return None,
             _ if is_large_object(column) => return None,
