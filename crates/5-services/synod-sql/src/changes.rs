@@ -66,7 +66,7 @@ impl Catalog {
         copied.fold(0, |bits, (name, _)| bits | Changes::bit(name.as_bytes()))
     }
 
-    fn bits_with_cascades<'c>(&'c self, mut names: Vec<&'c str>) -> u64 {
+    pub(crate) fn bits_with_cascades<'c>(&'c self, mut names: Vec<&'c str>) -> u64 {
         let mut at = 0;
         while let Some(name) = names.get(at) {
             let schema = self.tables.get(*name).and_then(|table| table.schema.as_ref());

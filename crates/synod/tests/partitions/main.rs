@@ -39,6 +39,7 @@ mod sql_differential;
 mod sql_gathering;
 mod sql_isolation;
 mod sql_isolation_programs;
+mod sql_moved_keys;
 mod sql_pools;
 mod sql_programs;
 mod sql_resharding;

@@ -26,6 +26,7 @@ mod rowwise;
 mod scatter;
 mod scope;
 mod unique;
+mod unread_rows;
 
 pub use create_select::CreateSelect;
 pub use gather::{BroadcastJoin, Fetch, FetchMode, GatherOptions, Gathering, TemporaryTable};

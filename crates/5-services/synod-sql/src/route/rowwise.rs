@@ -284,7 +284,7 @@ impl<'a: 'c, 'c> Planner<'a, 'c> {
     }
 
     /// The tables that may change, with their aliases.
-    fn possible_targets(self, change: &Change) -> Vec<(TableName, Span)> {
+    pub(super) fn possible_targets(self, change: &Change) -> Vec<(TableName, Span)> {
         let (mut pending, mut tables) = (Vec::from_iter(&change.rows.from), Vec::new());
         while let Some(relation) = pending.pop() {
             match relation {

@@ -24,13 +24,22 @@ pub(crate) struct MovedFollowers {
     is_current: bool,
     /// The tables of the writes to a primary key that the snapshot has on another shard (`reused_keys.rs`).
     reused: u64,
+    /// The tables in which a write may have changed such a key unnoticed.
+    unread: u64,
 }
 
 impl MovedFollowers {
     /// `lacking` are the changes from before the mark that the snapshot may lack.
     pub fn after(mark: Mark, lacking: Changes) -> Box<Self> {
         let moved = lacking.moved;
-        Box::new(MovedFollowers { mark, moved, written: 0, is_current: false, reused: 0 })
+        Box::new(MovedFollowers {
+            mark,
+            moved,
+            written: 0,
+            is_current: false,
+            reused: 0,
+            unread: 0,
+        })
     }
 
     pub fn record_write(&mut self, tables: u64) {
@@ -47,6 +56,10 @@ impl MovedFollowers {
 
     pub fn record_reused_key(&mut self, tables: u64) {
         self.reused |= tables;
+    }
+
+    pub fn record_unread(&mut self, tables: u64) {
+        self.unread |= tables;
     }
 }
 
@@ -70,14 +83,18 @@ impl Session<'_> {
             ));
         }
         let family = statement.follower_changes(catalog);
-        if family.written & moves.written == 0 {
+        let mut relevant = if family.written & moves.written == 0 { 0 } else { family.moved };
+        if moves.unread != 0 {
+            relevant |= statement.move_bits_among(catalog, moves.unread);
+        }
+        if relevant == 0 {
             return Ok(());
         }
         if !moves.is_current {
             moves.moved |= Box::pin(router.changes_after(&moves.mark)).await?.moved;
             moves.is_current = true;
         }
-        match family.moved & moves.moved {
+        match relevant & moves.moved {
             0 => Ok(()),
             _ => Err(rolled_back(
                 "rows that the transaction has written may have moved to another shard since its snapshot",

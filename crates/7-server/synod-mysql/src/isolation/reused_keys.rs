@@ -3,6 +3,9 @@
 //! One server would hide the snapshot's row behind the write. Here both would be visible, so later plain
 //! reads of the table must fail. The commits that have taken the key from one shard to the other need no
 //! decision, so only the keys themselves can tell.
+//!
+//! The keys that a cascade, a join or an upsert changes cannot be read without taking further locks. After
+//! such a write, a plain read fails if a decision has moved any row of the table (`moved_followers.rs`).
 
 use std::collections::BTreeMap;
 
@@ -21,7 +24,11 @@ impl Session<'_> {
         context: &Context<'_>,
         write: &Write<'_>,
     ) -> Result<(), SqlError> {
-        let Some(new_rows) = request.statement.new_rows(context, write) else { return Ok(()) };
+        let new_rows = request.statement.new_rows(context, write);
+        if let Some(moves) = self.moved_followers() {
+            moves.record_unread(request.statement.unread_tables(context, new_rows.is_some()));
+        }
+        let Some(new_rows) = new_rows else { return Ok(()) };
         for query in &new_rows.queries {
             let Some(keys) = self.read_new_keys(request, query).await? else {
                 self.record_reused_key(request, context.catalog);

@@ -1,0 +1,80 @@
+//! Finds the tables in which a write may change rows whose primary keys the router does not learn.
+//!
+//! Only a primary key without the shard key matters, because it can be on another shard in a snapshot.
+
+use super::Planner;
+use super::planner::Distributed;
+use crate::syntax::{Body, ColumnName};
+use crate::{Catalog, Changes, Context, ForeignKey, ReferenceAction, Statement};
+
+impl Statement {
+    /// A bit for each such table. With `has_new_rows`, [`Self::new_rows`] reads the rows that it matches.
+    pub fn unread_tables(&self, context: &Context<'_>, has_new_rows: bool) -> u64 {
+        let (planner, catalog) = (Planner::new(self, context), context.catalog);
+        let distributed = |name| planner.distributed(name).ok().flatten();
+        let (targets, deletes, assigned): (Vec<_>, bool, Vec<&ColumnName>) = match &self.body {
+            Body::Change(change) => {
+                let names = planner.possible_targets(change).into_iter().map(|(name, _)| name);
+                let targets = names.filter_map(distributed).collect();
+                (targets, change.assigned.is_empty(), change.assigned.iter().collect())
+            }
+            Body::Insert(insert) if insert.replaces || !insert.updates.is_empty() => {
+                let assigned = insert.updates.iter().map(|(name, _)| name).collect();
+                (Vec::from_iter(distributed(insert.table)), insert.replaces, assigned)
+            }
+            _ => return 0,
+        };
+        let mut tables = Vec::new();
+        for target in targets {
+            // An upsert that finds its row by the primary key has assigned that key.
+            let is_upsert_by_key = self.inserts_rows() && target.schema.unique_keys.len() == 1;
+            tables.extend((!has_new_rows && !is_upsert_by_key).then_some(target.name));
+            let may_change = |column: &String| {
+                assigned.iter().any(|name| planner.is_named(name.name, column))
+                    || (target.schema.column(column))
+                        .is_none_or(|it| it.is_generated() || it.extra.contains("on update"))
+            };
+            let is_followed = |key: &&ForeignKey| match deletes {
+                true => key.on_delete != ReferenceAction::Restrict,
+                false => {
+                    key.on_update != ReferenceAction::Restrict
+                        && key.parent_columns.iter().any(may_change)
+                }
+            };
+            let children = catalog.references(target.name).filter(is_followed);
+            tables.extend(catalog.with_cascades(children.map(|key| &*key.child).collect()));
+        }
+        tables.retain(|name| catalog.has_global_primary_key(name));
+        tables.into_iter().fold(0, |bits, name| bits | Changes::bit(name.as_bytes()))
+    }
+
+    /// The bits under which commits record the moves of rows in those of its tables that are in `tables`.
+    pub fn move_bits_among(&self, catalog: &Catalog, tables: u64) -> u64 {
+        let mut names = self.tables(catalog);
+        names.retain(|name| tables & Changes::bit(name.as_bytes()) != 0);
+        catalog.bits_with_cascades(names)
+    }
+}
+
+impl Catalog {
+    /// The tables, and all those to which their changes may cascade.
+    fn with_cascades<'c>(&'c self, mut tables: Vec<&'c str>) -> Vec<&'c str> {
+        let mut at = 0;
+        while let Some(&parent) = tables.get(at) {
+            for key in self.references(parent).filter(|key| key.changes_child()) {
+                if !tables.contains(&key.child.as_str()) {
+                    tables.push(&key.child);
+                }
+            }
+            at += 1;
+        }
+        tables
+    }
+
+    fn has_global_primary_key(&self, table: &str) -> bool {
+        let Some((name, table)) = self.entry(table.as_bytes()) else { return false };
+        let Some(schema) = &table.schema else { return false };
+        let table = Distributed { name, distribution: &table.distribution, schema };
+        table.global_keys().any(|key| key.name == "PRIMARY")
+    }
+}

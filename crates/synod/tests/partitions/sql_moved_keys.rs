@@ -1,0 +1,117 @@
+//! A transaction writes rows that have moved between shards since its snapshot, and then reads their table.
+//!
+//! It must read what it would on one server, or get error 1213. Without a move, it must not get that error.
+
+use synod_mysql_wire::code;
+
+use crate::sql_support::{Client, Deployment};
+
+const SCHEMA: [&str; 4] = [
+    "CREATE TABLE colors (id INT PRIMARY KEY)",
+    "CREATE TABLE users (id INT PRIMARY KEY, n INT)",
+    "CREATE TABLE items (id INT PRIMARY KEY, user INT, tag INT, color INT, n INT, UNIQUE (user, tag), \
+     FOREIGN KEY (user) REFERENCES users (id) ON DELETE CASCADE, \
+     FOREIGN KEY (color) REFERENCES colors (id) ON DELETE SET NULL ON UPDATE CASCADE)",
+    "INSERT INTO colors VALUES (0), (1)",
+];
+
+const RESET: [&str; 3] = [
+    "DELETE FROM users",
+    "INSERT INTO users VALUES (0, 0), (1, 0)",
+    "INSERT INTO items VALUES (0, 0, 0, 0, 0), (1, 1, 1, 1, 0)",
+];
+
+/// `@` is the ID and tag of an item, and `#` is a user or a color.
+const MOVES: [&str; 4] = [
+    "UPDATE items SET user = 1 - user WHERE id = @",
+    "REPLACE INTO items VALUES (@, 1 - @, @, #, 0)",
+    "INSERT INTO items VALUES (@, 1 - @, @, #, 0) ON DUPLICATE KEY UPDATE user = VALUES(user)",
+    "BEGIN;DELETE FROM items WHERE id = @;INSERT INTO items VALUES (@, 1 - @, @, #, 0);COMMIT",
+];
+
+const WRITES: [&str; 10] = [
+    "UPDATE items SET n = 5 WHERE id = @",
+    "UPDATE items i JOIN users u ON u.id = i.user SET i.n = 5 WHERE u.id = #",
+    "DELETE i FROM items i JOIN colors c ON c.id = i.color WHERE c.id = #",
+    "UPDATE items SET n = 5 WHERE user = # AND RAND() < 2",
+    "DELETE FROM items WHERE tag = @ AND RAND() < 2",
+    "DELETE FROM users WHERE id = #",
+    "DELETE FROM colors WHERE id = #",
+    "UPDATE colors SET id = 7 WHERE id = #",
+    "INSERT INTO items VALUES (9, #, @, 0, 0) ON DUPLICATE KEY UPDATE n = 5",
+    "REPLACE INTO items VALUES (9, #, @, 0, 5)",
+];
+
+const READ: &str = "SELECT * FROM items ORDER BY id, user";
+
+/// The transaction, and the session that commits beside it.
+struct Sessions {
+    reader: Client,
+    other: Client,
+}
+
+impl Sessions {
+    fn read_after(&mut self, commits: &str, write: &str) -> Result<Vec<Vec<String>>, u16> {
+        RESET.iter().for_each(|sql| drop(self.other.execute(sql)));
+        self.reader.execute("BEGIN");
+        self.reader.rows(READ);
+        commits.split(';').for_each(|sql| drop(self.other.execute(sql)));
+        let rows = self.reader.try_execute(write).and_then(|_| self.reader.try_rows(READ));
+        self.reader.execute("ROLLBACK");
+        rows.map_err(|error| error.code)
+    }
+}
+
+fn deploy() -> Option<(Deployment, [Sessions; 2])> {
+    let deployment = Deployment::start(1, 1, 2)?;
+    deployment.sql(&["shard", "users", "--by", "id % 2"]);
+    deployment.sql(&["shard", "items", "--by", "user % 2"]);
+    deployment.sql(&["copy", "colors"]);
+    let url = deployment.servers[0].create_database("reference");
+    let open = || Client::open(&url).unwrap();
+    let mut sides = [
+        Sessions { reader: deployment.connect(), other: deployment.connect() },
+        Sessions { reader: open(), other: open() },
+    ];
+    for side in &mut sides {
+        SCHEMA.iter().for_each(|sql| drop(side.other.execute(sql)));
+    }
+    Some((deployment, sides))
+}
+
+#[test]
+fn no_write_shows_a_moved_row_beside_its_old_version() {
+    let Some((_deployment, mut sides)) = deploy() else { return };
+    for seed in synod_features::seeds(synod_features::by_tier(1, 5)) {
+        let mut random = fastrand::Rng::with_seed(seed);
+        let mut fill = |sql: &str| {
+            sql.replace('@', &random.u8(0..2).to_string())
+                .replace('#', &random.u8(0..2).to_string())
+        };
+        for (commits, write) in MOVES.iter().flat_map(|it| WRITES.map(|write| (it, write))) {
+            let (commits, write) = (fill(commits), fill(write));
+            let [actual, expected] = sides.each_mut().map(|side| side.read_after(&commits, &write));
+            assert!(
+                actual == expected || actual == Err(code::DEADLOCK),
+                "seed {seed}: {commits}, then {write}: {actual:?}, but one server has {expected:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn only_a_write_that_may_reach_a_moved_row_fails_the_next_read() {
+    let Some((_deployment, mut sides)) = deploy() else { return };
+    let without_move = WRITES.map(|write| ("UPDATE items SET n = 1", write));
+    let beside_move = [
+        "UPDATE items SET n = 5 WHERE id = 1",
+        "UPDATE users SET n = 5",
+        "INSERT INTO items VALUES (9, 0, 9, 0, 0)",
+    ];
+    let beside_move = beside_move.map(|write| ("UPDATE items SET user = 1 WHERE id = 0", write));
+    for (commits, write) in without_move.into_iter().chain(beside_move) {
+        let write = write.replace(['@', '#'], "1");
+        let [actual, expected] = sides.each_mut().map(|side| side.read_after(commits, &write));
+        assert_eq!(actual, expected, "{commits}, then {write}");
+    }
+}
