@@ -13,8 +13,8 @@ impl Catalog {
         parts.fold(0, |number, part| number * 100 + u32::from(part.parse::<u8>().unwrap_or(0)))
     }
 
-    /// Whether the servers round the result of `/` to its declared scale at once, so that `2 / 3 * 100` is
-    /// 66.6700. They do not round an `AVG` like that.
+    /// Whether the servers round the result of each operator to its declared scale at once, so that
+    /// `2 / 3 * 100` is 66.6700. They do not round an `AVG` like that.
     pub(crate) fn rounds_quotients(&self) -> bool {
         !self.is_mariadb() && self.version_number() >= 90_300
     }

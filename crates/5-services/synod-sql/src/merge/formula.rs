@@ -15,8 +15,7 @@ pub fn apply(operator: Operator, operands: &[Value]) -> Result<Value, SqlError> 
     let first = &operands[0];
     let test = |at: usize, holds: fn(Ordering) -> bool| {
         let other = &operands[at];
-        (!first.is_null() && !other.is_null())
-            .then(|| holds(first.declared().compare(&other.declared())))
+        (!first.is_null() && !other.is_null()).then(|| holds(first.compare(other)))
     };
     let not = |truth: Option<bool>| truth.map(|truth| !truth);
     let result = match operator {
@@ -26,7 +25,12 @@ pub fn apply(operator: Operator, operands: &[Value]) -> Result<Value, SqlError> 
             let value = operands.iter().find(|value| !value.is_null()).unwrap_or(first);
             let is_double =
                 !value.is_null() && operands.iter().any(|value| matches!(value, Value::Double(_)));
-            return Ok(if is_double { Value::Double(value.double()) } else { value.clone() });
+            let mut value = if is_double { Value::Double(value.double()) } else { value.clone() };
+            if let Value::Decimal(decimal) = &mut value {
+                let scales = operands.iter().filter_map(Value::decimal).map(|it| it.declared_scale);
+                decimal.declared_scale = scales.fold(0, usize::max);
+            }
+            return Ok(value);
         }
         Or => any(operands.iter().map(truth)),
         And => not(any(operands.iter().map(truth).map(not))),

@@ -130,10 +130,10 @@ impl Analysis<'_> {
         let is_null_safe_equality = matches!(&expr.args[..], [left, right]
             if self.has_word(Span::new(left.span.end, right.span.start), "<=>"));
         match expr.op {
-            Op::Scalar(Negate) => needed,
             Op::Other if position == 0 && self.has_word(before_argument, "any some all") => needed,
-            Op::Scalar(Coalesce) if others.all(has_few_decimals) => needed,
-            Op::Scalar(Coalesce | Add | Subtract | Multiply) if needed == Needed::Digits => needed,
+            // These servers round the result of every operator to its scale.
+            Op::Scalar(Negate) => Needed::Scale,
+            Op::Scalar(Coalesce) if others.all(has_few_decimals) => Needed::Scale,
             // The scale of a quotient follows from that of its dividend.
             Op::Scalar(Divide) if position == 1 => Needed::Digits,
             Op::Scalar(Round) if expr.args.get(1).is_none_or(|it| self.is_small_scale(it)) => {
@@ -145,7 +145,7 @@ impl Analysis<'_> {
             Op::Call(name) if self.has_word(name, "floor ceil ceiling format") => Needed::Digits,
             Op::Call(name)
                 if self.has_word(name, "cast convert")
-                    && self.has_word(after_argument, "decimal signed unsigned double float") =>
+                    && self.has_word(after_argument, "decimal signed unsigned") =>
             {
                 Needed::Digits
             }
