@@ -28,6 +28,11 @@ impl Changes {
         1 << (xxh3_64(&table.to_ascii_lowercase()) % 64)
     }
 
+    /// The set that has these tables.
+    pub(crate) fn bits(tables: Vec<&str>) -> u64 {
+        tables.into_iter().map(|name| Changes::bit(name.as_bytes())).fold(0, BitOr::bitor)
+    }
+
     /// Any change of these tables.
     pub fn writes(tables: u64) -> Self {
         Changes { written: tables, moved: 0 }
@@ -66,7 +71,21 @@ impl Catalog {
         copied.fold(0, |bits, (name, _)| bits | Changes::bit(name.as_bytes()))
     }
 
-    pub(crate) fn bits_with_cascades<'c>(&'c self, mut names: Vec<&'c str>) -> u64 {
+    /// The tables, and all those to which their changes may cascade.
+    pub(crate) fn with_cascades<'c>(&'c self, mut tables: Vec<&'c str>) -> Vec<&'c str> {
+        let mut at = 0;
+        while let Some(&parent) = tables.get(at) {
+            for key in self.references(parent).filter(|key| key.changes_child()) {
+                if !tables.contains(&key.child.as_str()) {
+                    tables.push(&key.child);
+                }
+            }
+            at += 1;
+        }
+        tables
+    }
+
+    fn bits_with_cascades<'c>(&'c self, mut names: Vec<&'c str>) -> u64 {
         let mut at = 0;
         while let Some(name) = names.get(at) {
             let schema = self.tables.get(*name).and_then(|table| table.schema.as_ref());
@@ -77,7 +96,7 @@ impl Catalog {
             }
             at += 1;
         }
-        names.into_iter().map(|name| Changes::bit(name.as_bytes())).fold(0, BitOr::bitor)
+        Changes::bits(names)
     }
 }
 
@@ -85,6 +104,16 @@ impl Statement {
     /// A bit for each of the catalog's tables that it may touch, and for those whose changes cascade to them.
     pub fn table_bits(&self, catalog: &Catalog) -> u64 {
         catalog.bits_with_cascades(self.tables(catalog))
+    }
+
+    /// A bit for each of the catalog's tables that it may touch.
+    pub fn own_bits(&self, catalog: &Catalog) -> u64 {
+        Changes::bits(self.tables(catalog))
+    }
+
+    /// A bit for each of its tables, and for those to which their changes may cascade.
+    pub fn cascade_bits(&self, catalog: &Catalog) -> u64 {
+        Changes::bits(catalog.with_cascades(self.tables(catalog)))
     }
 
     /// A bit for each copied table that the statement names.
@@ -128,7 +157,8 @@ impl Statement {
 
     /// Whether one of its queries or programs may read a table without a locking clause.
     pub fn has_plain_read(&self, catalog: &Catalog) -> bool {
-        self.has_own_plain_read() || !self.calls.is_empty() && self.names_program(catalog)
+        let may_run_routine = !self.calls.is_empty() || self.features.session.is_program;
+        self.has_own_plain_read() || may_run_routine && self.names_program(catalog)
     }
 
     /// The same without its programs.

@@ -227,9 +227,9 @@ impl Session<'_> {
         let (statement, bits) = (request.statement, request.statement.table_bits(catalog));
         branch.tables.written |= bits;
         if !write.is_copied && statement.inserts_rows() {
-            branch.tables.inserted |= bits;
+            branch.tables.inserted |= statement.own_bits(catalog);
         } else if !write.is_copied && statement.deletes_rows() {
-            branch.tables.deleted |= bits;
+            branch.tables.deleted |= statement.cascade_bits(catalog);
         }
         if let Some(moves) = self.moved_followers() {
             moves.record_write(bits);

@@ -58,6 +58,37 @@ fn a_view_that_a_program_opens_gives_no_torn_read() {
     a_commit_during_a_locking_read_is_noticed(&deployment, &mut reader, &mut writer);
 }
 
+#[test]
+fn a_procedure_sees_a_commit_on_all_shards_or_on_none() {
+    let Some(deployment) = Deployment::start(1, 2, 2) else { return };
+    deployment.sql(&["shard", "accounts", "--by", "id % 2"]);
+    let (mut reader, mut writer) = (deployment.connect(), deployment.connect());
+    writer.execute("CREATE TABLE accounts (id INT PRIMARY KEY, n INT)");
+    writer.execute("INSERT INTO accounts VALUES (0, 10), (1, 10)");
+    writer.execute("CREATE PROCEDURE total() SELECT SUM(n) FROM accounts");
+    std::thread::scope(|scope| {
+        let reading = scope.spawn(move || {
+            for level in ["REPEATABLE READ", "READ COMMITTED"] {
+                reader.execute(format!("SET SESSION TRANSACTION ISOLATION LEVEL {level}"));
+                for start in ["DO 0", "BEGIN"].repeat(CALL_COUNT) {
+                    reader.execute(start);
+                    assert_eq!(reader.text("CALL total()"), "20", "{level}, after {start}");
+                    reader.execute("COMMIT");
+                }
+            }
+        });
+        while !reading.is_finished() {
+            match writer.try_execute("UPDATE accounts SET n = n + IF(id = 0, 1, -1)") {
+                Err(error) => assert_eq!(error.code, code::DEADLOCK, "{error}"),
+                Ok(ok) => assert_eq!(ok.affected_rows, 2),
+            }
+        }
+    });
+}
+
+/// About 3 % of the calls overlap a commit.
+const CALL_COUNT: usize = 100;
+
 fn a_commit_during_a_locking_read_is_noticed(
     deployment: &Deployment,
     reader: &mut Client,

@@ -6,19 +6,23 @@ use synod_mysql_wire::code;
 
 use crate::sql_support::{Client, Deployment};
 
-const SCHEMA: [&str; 4] = [
+const SCHEMA: [&str; 6] = [
     "CREATE TABLE colors (id INT PRIMARY KEY)",
     "CREATE TABLE users (id INT PRIMARY KEY, n INT)",
     "CREATE TABLE items (id INT PRIMARY KEY, user INT, tag INT, color INT, n INT, UNIQUE (user, tag), \
      FOREIGN KEY (user) REFERENCES users (id) ON DELETE CASCADE, \
      FOREIGN KEY (color) REFERENCES colors (id) ON DELETE SET NULL ON UPDATE CASCADE)",
+    "CREATE TABLE tokens (id INT PRIMARY KEY, user INT, \
+     FOREIGN KEY (user) REFERENCES users (id) ON DELETE CASCADE)",
+    "CREATE PROCEDURE list_items() SELECT * FROM items ORDER BY id, user",
     "INSERT INTO colors VALUES (0), (1)",
 ];
 
-const RESET: [&str; 3] = [
+const RESET: [&str; 4] = [
     "DELETE FROM users",
     "INSERT INTO users VALUES (0, 0), (1, 0)",
     "INSERT INTO items VALUES (0, 0, 0, 0, 0), (1, 1, 1, 1, 0)",
+    "INSERT INTO tokens VALUES (0, 0)",
 ];
 
 /// `@` is the ID and tag of an item, and `#` is a user or a color.
@@ -43,6 +47,7 @@ const WRITES: [&str; 10] = [
 ];
 
 const READ: &str = "SELECT * FROM items ORDER BY id, user";
+const READS: [&str; 2] = [READ, "CALL list_items()"];
 
 /// The transaction, and the session that commits beside it.
 struct Sessions {
@@ -51,12 +56,17 @@ struct Sessions {
 }
 
 impl Sessions {
-    fn read_after(&mut self, commits: &str, write: &str) -> Result<Vec<Vec<String>>, u16> {
+    fn read_after(
+        &mut self,
+        commits: &str,
+        write: &str,
+        read: &str,
+    ) -> Result<Vec<Vec<String>>, u16> {
         RESET.iter().for_each(|sql| drop(self.other.execute(sql)));
         self.reader.execute("BEGIN");
         self.reader.rows(READ);
         commits.split(';').for_each(|sql| drop(self.other.execute(sql)));
-        let rows = self.reader.try_execute(write).and_then(|_| self.reader.try_rows(READ));
+        let rows = self.reader.try_execute(write).and_then(|_| self.reader.try_rows(read));
         self.reader.execute("ROLLBACK");
         rows.map_err(|error| error.code)
     }
@@ -65,7 +75,9 @@ impl Sessions {
 fn deploy() -> Option<(Deployment, [Sessions; 2])> {
     let deployment = Deployment::start(1, 1, 2)?;
     deployment.sql(&["shard", "users", "--by", "id % 2"]);
-    deployment.sql(&["shard", "items", "--by", "user % 2"]);
+    for table in ["items", "tokens"] {
+        deployment.sql(&["shard", table, "--by", "user % 2"]);
+    }
     deployment.sql(&["copy", "colors"]);
     let url = deployment.servers[0].create_database("reference");
     let open = || Client::open(&url).unwrap();
@@ -84,16 +96,17 @@ fn no_write_shows_a_moved_row_beside_its_old_version() {
     let Some((_deployment, mut sides)) = deploy() else { return };
     for seed in synod_features::seeds(synod_features::by_tier(1, 5)) {
         let mut random = fastrand::Rng::with_seed(seed);
-        let mut fill = |sql: &str| {
-            sql.replace('@', &random.u8(0..2).to_string())
-                .replace('#', &random.u8(0..2).to_string())
-        };
         for (commits, write) in MOVES.iter().flat_map(|it| WRITES.map(|write| (it, write))) {
-            let (commits, write) = (fill(commits), fill(write));
-            let [actual, expected] = sides.each_mut().map(|side| side.read_after(&commits, &write));
+            let read = READS[random.usize(..READS.len())];
+            let [commits, write] = [commits, write].map(|sql| {
+                let [item, other] = [(); 2].map(|()| random.u8(0..2).to_string());
+                sql.replace('@', &item).replace('#', &other)
+            });
+            let [actual, expected] =
+                sides.each_mut().map(|side| side.read_after(&commits, &write, read));
             assert!(
                 actual == expected || actual == Err(code::DEADLOCK),
-                "seed {seed}: {commits}, then {write}: {actual:?}, but one server has {expected:?}"
+                "seed {seed}: {commits}, {write}, {read}: {actual:?}, but one server has {expected:?}"
             );
         }
     }
@@ -102,16 +115,18 @@ fn no_write_shows_a_moved_row_beside_its_old_version() {
 #[test]
 fn only_a_write_that_may_reach_a_moved_row_fails_the_next_read() {
     let Some((_deployment, mut sides)) = deploy() else { return };
-    let without_move = WRITES.map(|write| ("UPDATE items SET n = 1", write));
+    let commits = ["UPDATE items SET n = 1", "UPDATE tokens SET user = 1"];
+    let without_move = commits.into_iter().flat_map(|it| WRITES.map(|write| (it, write)));
     let beside_move = [
         "UPDATE items SET n = 5 WHERE id = 1",
         "UPDATE users SET n = 5",
         "INSERT INTO items VALUES (9, 0, 9, 0, 0)",
     ];
     let beside_move = beside_move.map(|write| ("UPDATE items SET user = 1 WHERE id = 0", write));
-    for (commits, write) in without_move.into_iter().chain(beside_move) {
+    for (commits, write) in without_move.chain(beside_move) {
         let write = write.replace(['@', '#'], "1");
-        let [actual, expected] = sides.each_mut().map(|side| side.read_after(commits, &write));
+        let [actual, expected] =
+            sides.each_mut().map(|side| side.read_after(commits, &write, READ));
         assert_eq!(actual, expected, "{commits}, then {write}");
     }
 }

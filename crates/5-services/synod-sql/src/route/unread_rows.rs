@@ -45,32 +45,11 @@ impl Statement {
             tables.extend(catalog.with_cascades(children.map(|key| &*key.child).collect()));
         }
         tables.retain(|name| catalog.has_global_primary_key(name));
-        tables.into_iter().fold(0, |bits, name| bits | Changes::bit(name.as_bytes()))
-    }
-
-    /// The bits under which commits record the moves of rows in those of its tables that are in `tables`.
-    pub fn move_bits_among(&self, catalog: &Catalog, tables: u64) -> u64 {
-        let mut names = self.tables(catalog);
-        names.retain(|name| tables & Changes::bit(name.as_bytes()) != 0);
-        catalog.bits_with_cascades(names)
+        Changes::bits(tables)
     }
 }
 
 impl Catalog {
-    /// The tables, and all those to which their changes may cascade.
-    fn with_cascades<'c>(&'c self, mut tables: Vec<&'c str>) -> Vec<&'c str> {
-        let mut at = 0;
-        while let Some(&parent) = tables.get(at) {
-            for key in self.references(parent).filter(|key| key.changes_child()) {
-                if !tables.contains(&key.child.as_str()) {
-                    tables.push(&key.child);
-                }
-            }
-            at += 1;
-        }
-        tables
-    }
-
     fn has_global_primary_key(&self, table: &str) -> bool {
         let Some((name, table)) = self.entry(table.as_bytes()) else { return false };
         let Some(schema) = &table.schema else { return false };

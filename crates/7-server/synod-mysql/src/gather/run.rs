@@ -89,6 +89,9 @@ impl<'a> Run<'_, 'a> {
                     Broadcast::Refused => gathering.forbid_broadcast(),
                 }
             }
+            if statement.session_use().is_program {
+                Box::pin(self.session.check_program_copies(self.request, self.catalog)).await?;
+            }
             let (query, tables) = gathering.rewrite()?;
             if !self.connect(slice::from_ref(&query)).await? {
                 return Ok(None);

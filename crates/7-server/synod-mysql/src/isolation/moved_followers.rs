@@ -85,7 +85,7 @@ impl Session<'_> {
         let family = statement.follower_changes(catalog);
         let mut relevant = if family.written & moves.written == 0 { 0 } else { family.moved };
         if moves.unread != 0 {
-            relevant |= statement.move_bits_among(catalog, moves.unread);
+            relevant |= moves.unread & statement.own_bits(catalog);
         }
         if relevant == 0 {
             return Ok(());
@@ -97,7 +97,8 @@ impl Session<'_> {
         match relevant & moves.moved {
             0 => Ok(()),
             _ => Err(rolled_back(
-                "rows that the transaction has written may have moved to another shard since its snapshot",
+                "rows that the transaction has written may have moved to another shard since its snapshot; \
+                 if this recurs, read them with FOR UPDATE, or use READ COMMITTED",
             )),
         }
     }

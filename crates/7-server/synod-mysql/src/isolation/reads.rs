@@ -34,6 +34,8 @@ pub(crate) struct ReadState {
     pub shards: Option<Vec<ShardId>>,
     /// For the next merge to finish, once every shard has begun to read.
     pub check: Option<Box<Check>>,
+    /// For a procedure's gathering to finish, before the procedure runs.
+    before_program: Option<Box<Check>>,
     /// The open transaction ends with the current query.
     pub(super) has_own_transaction: bool,
     pub(super) rereads: Rereads,
@@ -74,6 +76,17 @@ impl Session<'_> {
                 }
             }
         })
+    }
+
+    /// Follows the copying for a procedure. Fails with [`OVERLAPPED`] unless the copies are of one moment.
+    pub async fn check_program_copies(
+        &mut self,
+        request: Request<'_>,
+        catalog: &Catalog,
+    ) -> Result<(), SqlError> {
+        let Some(check) = self.reads.before_program.take() else { return Ok(()) };
+        self.reread(request, catalog).await?;
+        self.finish_check(&check).await
     }
 }
 
@@ -214,6 +227,9 @@ impl Run<'_, '_> {
     /// Without views and gap locks, the result is held back until it is known to be valid.
     async fn until_undisturbed(&mut self, shards: &[ShardId]) -> Result<Answer, SqlError> {
         let (statement, mut attempts) = (self.request.statement, Attempts::default());
+        if statement.session_use().is_program {
+            return Box::pin(self.on_checked_copies(shards)).await;
+        }
         let has_plain_read = statement.has_plain_read(self.catalog);
         let relevant = match (has_plain_read, statement.skips_locked()) {
             (true, _) => Changes::writes(self.tables),
@@ -272,6 +288,24 @@ impl Run<'_, '_> {
             }
             self.session.diagnostics.warnings.truncate(warning_count);
             attempts.repeat(self.session.router)?;
+        }
+    }
+
+    /// A procedure may commit, and may have several results. So only its copying is checked and repeated.
+    async fn on_checked_copies(&mut self, shards: &[ShardId]) -> Result<Answer, SqlError> {
+        let (statement, mut attempts) = (self.request.statement, Attempts::default());
+        loop {
+            let check = self.session.start_check(Changes::writes(self.tables), false).await?;
+            let is_last_resort = attempts.failure_count >= ATTEMPTS_WITHOUT_LOCKS;
+            self.session.start_rereads(statement, self.catalog, shards, is_last_resort).await?;
+            self.session.reads.before_program = Some(Box::new(check));
+            let result = self.execute_on(shards).await;
+            self.session.reads.before_program = None;
+            self.session.reads.rereads = Rereads::default();
+            match result {
+                Err(error) if error.code == OVERLAPPED => attempts.repeat(self.session.router)?,
+                result => return result,
+            }
         }
     }
 

@@ -33,8 +33,8 @@ impl Session<'_> {
         shards: &[ShardId],
         is_last_resort: bool,
     ) -> Result<(), SqlError> {
-        // Such a program may change the rows itself.
-        let writes = statement.has_writing_program(catalog);
+        // A function may change the rows itself. A procedure runs only after the second reading.
+        let writes = statement.has_writing_program(catalog) && !statement.session_use().is_program;
         let mut rereads = Rereads { steps: (!writes).then(Vec::new), ..Rereads::default() };
         // `SKIP LOCKED` must not wait, and gives no consistent view on one server either.
         if !statement.skips_locked() {

@@ -45,6 +45,9 @@ impl Client {
                     rows.push(texts.map(String::from).collect());
                 }
             }
+            if connection.last_ok().status & synod_mysql_wire::status::MORE_RESULTS != 0 {
+                connection.read_ok().await?;
+            }
             Ok(rows)
         })
     }
