@@ -44,7 +44,9 @@ pub fn fit_to_node_budget(budget_bytes: u64) {
         if budget_bytes < PURGE_EARLY_BELOW_BYTES
             && std::env::var_os("MIMALLOC_PURGE_DELAY").is_none()
         {
-            mimalloc_option::set(mimalloc_option::PURGE_DELAY, 10);
+            let core_bytes = budget_bytes / synod_net::cores::core_count().get() as u64;
+            let delay_ms = if core_bytes < PURGE_AT_ONCE_BELOW_CORE_BYTES { 0 } else { 10 };
+            mimalloc_option::set(mimalloc_option::PURGE_DELAY, delay_ms);
         }
         #[cfg(target_os = "linux")]
         let _ = rustix::thread::disable_transparent_huge_pages(true);
@@ -94,6 +96,10 @@ const SMALL_NODE_BYTES: u64 = 1 << 30;
 /// Purging early saves about 60 MB, but the event loop then spends most of a bulk load in page faults.
 #[cfg(feature = "mimalloc")]
 const PURGE_EARLY_BELOW_BYTES: u64 = 400 << 20;
+
+/// With any delay, a burst of large responses leaves about 4 MiB of freed memory for each core.
+#[cfg(feature = "mimalloc")]
+const PURGE_AT_ONCE_BELOW_CORE_BYTES: u64 = 16 << 20;
 
 /// Has the first failure to get memory say why, if somebody has limited it: the process may end by that with
 /// nothing but a number of bytes.
