@@ -129,7 +129,11 @@ fn add_a_server_with_other_settings(Deployment { routers, servers }: &Deployment
     load_time_zone(1, 1, "Asia/Shanghai");
     routers.sql(&["add-shard", &servers[1].url("app")]);
     routers.sql(&["shard", "t", "--by", "id % 2"]);
-    let mut client = routers.connect(0);
+    // A node keeps the global values for a second.
+    let mut client = poll("a session with the new values", || {
+        let mut client = routers.connect(0);
+        (client.number("SELECT @@default_week_format") == 3).then_some(client)
+    });
     client.execute("CREATE TABLE t (id INT PRIMARY KEY, made DATETIME DEFAULT '2024-01-08 20:00')");
     client.execute("INSERT INTO t (id) VALUES (1), (2)");
     let by_week = "SELECT COUNT(*) FROM t WHERE WEEK(made) = 2 AND MONTHNAME(made) = 'Januar'";
