@@ -111,6 +111,14 @@ impl Group {
             Formula::Key(part, key) => layout.key(&self.cells(*part, layout)?, key),
             Formula::Total(position) => Ok(self.totals[*position].clone()),
             Formula::Rounded(value) => Ok(self.evaluate(value, layout)?.declared()),
+            Formula::RoundedComparison(operator, operands) => {
+                let operands = operands.iter().map(|operand| self.evaluate(operand, layout));
+                let mut values = operands.collect::<Result<Vec<_>, _>>()?;
+                if !values.iter().any(|value| matches!(value, Value::Double(_))) {
+                    values = values.iter().map(Value::declared).collect();
+                }
+                apply(*operator, &values)
+            }
             Formula::Apply(operator, operands) => {
                 let operands = operands.iter().map(|operand| self.evaluate(operand, layout));
                 apply(*operator, &operands.collect::<Result<Vec<_>, _>>()?)

@@ -83,6 +83,8 @@ pub(crate) enum Formula {
     Apply(Operator, Vec<Formula>),
     /// The value, rounded to its declared scale.
     Rounded(Box<Formula>),
+    /// A comparison on MariaDB, which first rounds exact operands to their declared scales.
+    RoundedComparison(Operator, Vec<Formula>),
 }
 
 /// As in `ORDER BY`.

@@ -170,14 +170,14 @@ impl<'p, 'c> Grouper<'p, 'c> {
             let digits = self.projection.hide(Fragment::new("@@div_precision_increment"))?;
             operands.push(Formula::Cell(Part::First, digits));
         }
-        let rounded = |value| Formula::Rounded(Box::new(value));
-        // MariaDB rounds the operands of a comparison to their scales, and MySQL does not.
-        if operator.is_comparison() && planner.catalog.is_mariadb() {
-            operands = operands.into_iter().map(rounded).collect();
+        if operator.is_simple_comparison() && planner.catalog.is_mariadb() {
+            return Ok(Formula::RoundedComparison(operator, operands));
         }
         let formula = Formula::Apply(operator, operands);
         Ok(match expr.op {
-            Op::Scalar(_) if planner.catalog.rounds_quotients() => rounded(formula),
+            Op::Scalar(_) if planner.catalog.rounds_quotients() => {
+                Formula::Rounded(Box::new(formula))
+            }
             _ => formula,
         })
     }

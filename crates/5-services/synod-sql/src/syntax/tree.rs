@@ -104,12 +104,9 @@ pub enum Operator {
 }
 
 impl Operator {
-    pub fn is_comparison(self) -> bool {
+    pub fn is_simple_comparison(self) -> bool {
         use Operator::*;
-        matches!(
-            self,
-            Equal | NotEqual | Less | LessOrEqual | Greater | GreaterOrEqual | Between | In
-        )
+        matches!(self, Equal | NotEqual | Less | LessOrEqual | Greater | GreaterOrEqual)
     }
 }
 
