@@ -226,10 +226,15 @@ impl Session<'_> {
         let Some(branch) = &mut self.shards.held(shard).branch else { return };
         let (statement, bits) = (request.statement, request.statement.table_bits(catalog));
         branch.tables.written |= bits;
-        if !write.is_copied && statement.inserts_rows() {
+        // A new primary key frees the old one, as a deletion does.
+        let changes_key = !statement.inserts_rows()
+            && write.unique_checks.iter().any(|check| check.key_name == "PRIMARY");
+        if !write.is_copied && (statement.inserts_rows() || changes_key) {
             branch.tables.inserted |= statement.own_bits(catalog);
-        } else if !write.is_copied && statement.deletes_rows() {
-            branch.tables.deleted |= statement.cascade_bits(catalog);
+        }
+        if statement.deletes_rows() || statement.replaces_rows() || changes_key {
+            let copied = if write.is_copied { catalog.copied_bits() } else { 0 };
+            branch.tables.deleted |= statement.cascade_bits(catalog) & !copied;
         }
         if let Some(moves) = self.moved_followers() {
             moves.record_write(bits);

@@ -26,11 +26,14 @@ const RESET: [&str; 4] = [
 ];
 
 /// `@` is the ID and tag of an item, and `#` is a user or a color.
-const MOVES: [&str; 4] = [
+const MOVES: [&str; 7] = [
     "UPDATE items SET user = 1 - user WHERE id = @",
     "REPLACE INTO items VALUES (@, 1 - @, @, #, 0)",
     "INSERT INTO items VALUES (@, 1 - @, @, #, 0) ON DUPLICATE KEY UPDATE user = VALUES(user)",
     "BEGIN;DELETE FROM items WHERE id = @;INSERT INTO items VALUES (@, 1 - @, @, #, 0);COMMIT",
+    "BEGIN;REPLACE INTO users VALUES (@, 1);INSERT INTO items VALUES (@, 1 - @, @, #, 0);COMMIT",
+    "BEGIN;UPDATE items SET id = 8 WHERE id = @;INSERT INTO items VALUES (@, 1 - @, @, #, 0);COMMIT",
+    "BEGIN;DELETE FROM items WHERE id = @;UPDATE items SET id = @ WHERE id = 1 - @;COMMIT",
 ];
 
 const WRITES: [&str; 10] = [
