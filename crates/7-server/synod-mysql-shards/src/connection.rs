@@ -314,6 +314,7 @@ impl Connection {
 
     pub(crate) fn end_result(&mut self) -> Result<(), SqlError> {
         self.last_ok = OkPacket::decode(self.packets.payload())?;
+        self.last_ok.status &= !crate::local_file::CURSOR_FLAGS;
         if self.last_ok.status & status::MORE_RESULTS == 0 {
             self.unanswered = self.unanswered.saturating_sub(1);
         }

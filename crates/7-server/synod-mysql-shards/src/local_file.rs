@@ -8,6 +8,9 @@ use synod_mysql_wire::{SqlError, code, status};
 
 use crate::Connection;
 
+/// The router opens no cursor on a shard, but a server leaves these set after a procedure's own cursor.
+pub(crate) const CURSOR_FLAGS: u16 = status::CURSOR_EXISTS | status::LAST_ROW_SENT;
+
 impl Connection {
     /// Reads the server's request for this file. False if it has answered with [`Self::last_ok`] instead.
     pub async fn read_file_request(&mut self, name: &[u8]) -> Result<bool, SqlError> {
@@ -31,12 +34,15 @@ impl Connection {
         self.payload_if(is_valid)
     }
 
-    /// The EOF packet after which the rows follow.
-    pub async fn read_end_of_definitions(&mut self) -> Result<&[u8], SqlError> {
-        let packet = self.read_packet().await?;
-        let is_valid = matches!(packet, [0xfe, _, _, flags, _]
-            if u16::from(*flags) & status::CURSOR_EXISTS == 0);
-        self.payload_if(is_valid)
+    /// The EOF packet after which the rows follow. It lacks [`CURSOR_FLAGS`], which would end the result.
+    pub async fn read_end_of_definitions(&mut self) -> Result<[u8; 5], SqlError> {
+        let packet = <[u8; 5]>::try_from(self.read_packet().await?);
+        let Ok([0xfe, first, second, low, high]) = packet else {
+            self.close();
+            return Err(SqlError::malformed());
+        };
+        let [low, high] = (u16::from_le_bytes([low, high]) & !CURSOR_FLAGS).to_le_bytes();
+        Ok([0xfe, first, second, low, high])
     }
 
     /// The last payload, which starts like an EOF packet only if its first value has 16 MiB.

@@ -50,6 +50,7 @@ impl Session<'_> {
             self.shards.get(ShardId::PRIMARY).execute(CALL_SAVEPOINT).await?;
         }
         let result = self.run_session_statement(request).await;
+        self.programs.may_undo_copies = false;
         if result.as_ref().is_err_and(|error| error.code == code::DEADLOCK) {
             self.shards.rollback().await;
         }
@@ -113,7 +114,9 @@ impl Session<'_> {
         self.shards.join(ShardId::PRIMARY).await?;
         let mut second = Box::pin(self.connection_to_describe(ShardId::PRIMARY, None)).await?;
         let connection = second.as_mut().unwrap_or(self.shards.get(ShardId::PRIMARY));
-        while let Some(name) = control.calls.pop().filter(|_| !control.may_end) {
+        while !control.may_end
+            && let Some(name) = control.calls.pop()
+        {
             let query = format!(
                 "SELECT ROUTINE_DEFINITION FROM information_schema.ROUTINES WHERE ROUTINE_TYPE = 'PROCEDURE' \
                  AND ROUTINE_SCHEMA = {} AND ROUTINE_NAME = {} LIMIT 1",
@@ -127,10 +130,13 @@ impl Session<'_> {
                     TransactionControl::of(row.bytes(0).unwrap_or_default(), &catalog, mode);
                 control.commits_first |= called.commits_first && is_call && seen.len() == 1;
                 control.may_end |= called.may_end;
+                control.may_roll_back |= called.may_roll_back;
                 control.has_branches |= called.has_branches;
                 control.calls.extend(called.calls);
             }
         }
+        self.programs.may_undo_copies =
+            !control.commits_first && (control.may_roll_back || !control.calls.is_empty());
         Ok(control)
     }
 

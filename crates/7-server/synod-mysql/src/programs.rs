@@ -46,6 +46,8 @@ pub(crate) struct ProgramState {
     pub is_current: bool,
     /// Of the client's statement.
     pub needs: ProgramNeeds,
+    /// The current procedure may roll back the transaction in which its temporary tables are filled.
+    pub may_undo_copies: bool,
     /// The hashes of the names that were looked up in `period`.
     looked_up: BTreeSet<u64>,
     period: u128,

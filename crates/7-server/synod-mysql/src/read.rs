@@ -195,7 +195,7 @@ impl Session<'_> {
                         client.write_head_packet(definition);
                     }
                 }
-                client.write_head_packet(connection.read_end_of_definitions().await?);
+                client.write_head_packet(&connection.read_end_of_definitions().await?);
                 while let Some(row) = connection.read_row().await? {
                     if let Err(error) = client.write_row(row).await {
                         if client.cursor.is_some() {

@@ -8,6 +8,8 @@ use crate::{Catalog, SqlMode};
 pub struct TransactionControl {
     /// It has a statement that commits or rolls back.
     pub may_end: bool,
+    /// It has a `ROLLBACK` of the whole transaction.
+    pub may_roll_back: bool,
     /// It commits before it can use a table.
     pub commits_first: bool,
     /// It has a condition or a handler, and so may skip statements.
@@ -39,7 +41,8 @@ impl TransactionControl {
                     [b"declare", ..] => depth += begins - usize::from(own.len() < words.len()),
                     // The block of a handler runs later.
                     _ if depth > 0 => depth += begins,
-                    [b"set", ..] if !own.contains(&&b"("[..]) => {}
+                    // `SET TRANSACTION` fails inside the caller's transaction, which must then stay open.
+                    [b"set", next, ..] if *next != b"transaction" && !own.contains(&&b"("[..]) => {}
                     [b"start", b"transaction", ..] | [b"commit", ..] => {
                         control.commits_first |= is_at_start
                     }
@@ -68,7 +71,8 @@ impl TransactionControl {
                 | [b"start", b"transaction", ..]
                 | [b"autocommit", b"=", ..]
                 | [b"create" | b"alter" | b"drop" | b"rename" | b"truncate", ..] => {
-                    self.may_end = true
+                    self.may_end = true;
+                    self.may_roll_back |= words[at] == b"rollback";
                 }
                 _ => {}
             }
@@ -86,6 +90,7 @@ mod tests {
         for (body, expected) in [
             (&*format!("BEGIN {handler}; SET n = 1; START TRANSACTION; END"), (true, true)),
             (&format!("BEGIN {handler}; DELETE FROM t; COMMIT; END"), (true, false)),
+            ("BEGIN SET TRANSACTION READ ONLY; START TRANSACTION; END", (true, false)),
             ("BEGIN IF n THEN DO 1; COMMIT; END IF; END", (true, false)),
             (
                 "BEGIN DROP TEMPORARY TABLE t; ROLLBACK TO s; DO TRUNCATE(1, 0), 'commit'; END",

@@ -27,6 +27,9 @@ impl Run<'_, '_> {
                 return Ok(None);
             }
             self.check_killed()?;
+            if self.request.statement.session_use().is_program {
+                self.session.end_own_transaction().await?;
+            }
             self.session.run_single(self.request, self.catalog, query).await.map(Some)
         }
         .await;
@@ -46,6 +49,12 @@ impl Run<'_, '_> {
             self.shard_for_router(*shard).await?;
         }
         for table in &mut *tables {
+            if self.session.programs.may_undo_copies
+                && self.request.statement.session_use().is_program
+            {
+                // These engines have no transactions.
+                table.engine = if self.catalog.is_mariadb() { "Aria" } else { "MyISAM" };
+            }
             let shown = self.describe_original(table).await?;
             let placed = Vec::from_iter(shards.iter().map(|it| (*it, self.placed(table, *it))));
             let mut is_created = false;

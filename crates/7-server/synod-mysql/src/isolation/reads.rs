@@ -78,6 +78,14 @@ impl Session<'_> {
         })
     }
 
+    /// Precedes a procedure. With `autocommit`, each of its statements must be a transaction of its own.
+    pub async fn end_own_transaction(&mut self) -> Result<(), SqlError> {
+        match std::mem::take(&mut self.reads.has_own_transaction) {
+            true => self.shards.commit().await,
+            false => Ok(()),
+        }
+    }
+
     /// Follows the copying for a procedure. Fails with [`OVERLAPPED`] unless the copies are of one moment.
     pub async fn check_program_copies(
         &mut self,
@@ -170,9 +178,10 @@ impl Run<'_, '_> {
         }
         session.reads.has_own_transaction = true;
         let result = Box::pin(self.in_transaction()).await;
-        self.session.reads.has_own_transaction = false;
+        let is_open = std::mem::take(&mut self.session.reads.has_own_transaction);
         self.session.handle.end_statement().await;
         match result {
+            _ if !is_open && statement.session_use().is_program => {}
             Ok(_) => self.session.shards.commit().await?,
             Err(_) => self.session.shards.rollback().await,
         }

@@ -18,6 +18,8 @@ pub struct TemporaryTable {
     pub original: String,
     /// That table's columns as its server describes them, if they could be read.
     pub original_columns: Vec<Column>,
+    /// Its storage engine.
+    pub engine: &'static str,
     table: String,
     /// `LOCK TABLES` admits a table only under the alias with which it was locked.
     alias: String,
@@ -50,6 +52,7 @@ impl TemporaryTable {
         };
         let totals = table.totals().iter().map(|total| (total.schema.clone(), false));
         TemporaryTable {
+            engine: "InnoDB",
             reference,
             names: if table.alias.is_some() { repeats.collect() } else { vec![original.clone()] },
             original,
@@ -139,7 +142,10 @@ impl TemporaryTable {
         let parts =
             if parts.is_empty() { String::new() } else { format!("({})", parts.join(", ")) };
         let select = if from_original { self.select() } else { String::new() };
-        format!("CREATE TEMPORARY TABLE {} {parts} ENGINE = InnoDB {select}", self.names[0])
+        format!(
+            "CREATE TEMPORARY TABLE {} {parts} ENGINE = {} {select}",
+            self.names[0], self.engine
+        )
     }
 
     /// What precedes a list of rows. A row that two batches of keys have found is stored once.
