@@ -187,11 +187,6 @@ impl Statement {
         matches!(self.body, Body::Insert(_))
     }
 
-    /// Whether it is a `REPLACE`.
-    pub fn replaces_rows(&self) -> bool {
-        matches!(&self.body, Body::Insert(insert) if insert.replaces)
-    }
-
     /// Whether it is a `DELETE`.
     pub fn deletes_rows(&self) -> bool {
         matches!(&self.body, Body::Change(change) if change.assigned.is_empty())

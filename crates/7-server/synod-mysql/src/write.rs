@@ -232,9 +232,8 @@ impl Session<'_> {
         if !write.is_copied && (statement.inserts_rows() || changes_key) {
             branch.tables.inserted |= statement.own_bits(catalog);
         }
-        if statement.deletes_rows() || statement.replaces_rows() || changes_key {
-            let copied = if write.is_copied { catalog.copied_bits() } else { 0 };
-            branch.tables.deleted |= statement.cascade_bits(catalog) & !copied;
+        if !write.is_copied && (statement.deletes_rows() || changes_key) {
+            branch.tables.deleted |= statement.cascade_bits(catalog);
         }
         if let Some(moves) = self.moved_followers() {
             moves.record_write(bits);

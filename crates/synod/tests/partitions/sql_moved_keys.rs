@@ -26,12 +26,11 @@ const RESET: [&str; 4] = [
 ];
 
 /// `@` is the ID and tag of an item, and `#` is a user or a color.
-const MOVES: [&str; 7] = [
+const MOVES: [&str; 6] = [
     "UPDATE items SET user = 1 - user WHERE id = @",
     "REPLACE INTO items VALUES (@, 1 - @, @, #, 0)",
     "INSERT INTO items VALUES (@, 1 - @, @, #, 0) ON DUPLICATE KEY UPDATE user = VALUES(user)",
     "BEGIN;DELETE FROM items WHERE id = @;INSERT INTO items VALUES (@, 1 - @, @, #, 0);COMMIT",
-    "BEGIN;REPLACE INTO users VALUES (@, 1);INSERT INTO items VALUES (@, 1 - @, @, #, 0);COMMIT",
     "BEGIN;UPDATE items SET id = 8 WHERE id = @;INSERT INTO items VALUES (@, 1 - @, @, #, 0);COMMIT",
     "BEGIN;DELETE FROM items WHERE id = @;UPDATE items SET id = @ WHERE id = 1 - @;COMMIT",
 ];
@@ -118,7 +117,11 @@ fn no_write_shows_a_moved_row_beside_its_old_version() {
 #[test]
 fn only_a_write_that_may_reach_a_moved_row_fails_the_next_read() {
     let Some((_deployment, mut sides)) = deploy() else { return };
-    let commits = ["UPDATE items SET n = 1", "UPDATE tokens SET user = 1"];
+    let commits = [
+        "UPDATE items SET n = 1",
+        "UPDATE tokens SET user = 1",
+        "REPLACE INTO items VALUES (0, 0, 0, 0, 1), (1, 1, 1, 1, 1)",
+    ];
     let without_move = commits.into_iter().flat_map(|it| WRITES.map(|write| (it, write)));
     let beside_move = [
         "UPDATE items SET n = 5 WHERE id = 1",
