@@ -114,9 +114,8 @@ impl Session<'_> {
         self.shards.join(ShardId::PRIMARY).await?;
         let mut second = Box::pin(self.connection_to_describe(ShardId::PRIMARY, None)).await?;
         let connection = second.as_mut().unwrap_or(self.shards.get(ShardId::PRIMARY));
-        while !control.may_end
-            && let Some(name) = control.calls.pop()
-        {
+        let mut reads_after_rollback = control.rollbacks.may_precede_read;
+        while let Some(name) = control.calls.pop() {
             let query = format!(
                 "SELECT ROUTINE_DEFINITION FROM information_schema.ROUTINES WHERE ROUTINE_TYPE = 'PROCEDURE' \
                  AND ROUTINE_SCHEMA = {} AND ROUTINE_NAME = {} LIMIT 1",
@@ -128,15 +127,16 @@ impl Session<'_> {
             {
                 let called =
                     TransactionControl::of(row.bytes(0).unwrap_or_default(), &catalog, mode);
-                control.commits_first |= called.commits_first && is_call && seen.len() == 1;
+                let is_outermost = is_call && seen.len() == 1;
+                control.commits_first |= called.commits_first && is_outermost;
+                control.has_branches |= called.has_branches && !control.may_end;
                 control.may_end |= called.may_end;
-                control.may_roll_back |= called.may_roll_back;
-                control.has_branches |= called.has_branches;
                 control.calls.extend(called.calls);
+                reads_after_rollback |=
+                    called.rollbacks.may_precede_read || called.rollbacks.has_any && !is_outermost;
             }
         }
-        self.programs.may_undo_copies =
-            !control.commits_first && (control.may_roll_back || !control.calls.is_empty());
+        self.programs.may_undo_copies = reads_after_rollback && !control.commits_first;
         Ok(control)
     }
 

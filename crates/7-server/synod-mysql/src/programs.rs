@@ -46,7 +46,7 @@ pub(crate) struct ProgramState {
     pub is_current: bool,
     /// Of the client's statement.
     pub needs: ProgramNeeds,
-    /// The current procedure may roll back the transaction in which its temporary tables are filled.
+    /// The current procedure may roll back the filling of its temporary tables, and then read them.
     pub may_undo_copies: bool,
     /// The hashes of the names that were looked up in `period`.
     looked_up: BTreeSet<u64>,

@@ -6,6 +6,7 @@ mod expression;
 mod lexer;
 mod load;
 mod parser;
+mod rollbacks;
 mod select;
 mod session_command;
 mod transaction_control;

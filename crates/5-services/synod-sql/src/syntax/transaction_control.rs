@@ -1,5 +1,6 @@
 //! Finds the statements with which a stored program ends transactions. A server refuses them inside XA.
 
+use super::rollbacks::Rollbacks;
 use super::{Token, Word, tokenize};
 use crate::{Catalog, SqlMode};
 
@@ -8,8 +9,7 @@ use crate::{Catalog, SqlMode};
 pub struct TransactionControl {
     /// It has a statement that commits or rolls back.
     pub may_end: bool,
-    /// It has a `ROLLBACK` of the whole transaction.
-    pub may_roll_back: bool,
+    pub rollbacks: Rollbacks,
     /// It commits before it can use a table.
     pub commits_first: bool,
     /// It has a condition or a handler, and so may skip statements.
@@ -29,6 +29,7 @@ impl TransactionControl {
                 let words = Vec::from_iter(tokens.iter().map(|token| token.word(text)));
                 let words = Vec::from_iter(words.iter().map(|word: &Word| &**word));
                 control.scan(text, tokens, &words);
+                control.rollbacks.scan(&words, depth > 0);
                 let begins = words.iter().filter(|word| **word == b"begin").count();
                 let own = match &words[..] {
                     [b"begin", b"not", b"atomic", own @ ..]
@@ -71,8 +72,7 @@ impl TransactionControl {
                 | [b"start", b"transaction", ..]
                 | [b"autocommit", b"=", ..]
                 | [b"create" | b"alter" | b"drop" | b"rename" | b"truncate", ..] => {
-                    self.may_end = true;
-                    self.may_roll_back |= words[at] == b"rollback";
+                    self.may_end = true
                 }
                 _ => {}
             }

@@ -52,8 +52,7 @@ impl Run<'_, '_> {
             if self.session.programs.may_undo_copies
                 && self.request.statement.session_use().is_program
             {
-                // These engines have no transactions.
-                table.engine = if self.catalog.is_mariadb() { "Aria" } else { "MyISAM" };
+                table.use_engine_without_transactions(self.catalog.is_mariadb());
             }
             let shown = self.describe_original(table).await?;
             let placed = Vec::from_iter(shards.iter().map(|it| (*it, self.placed(table, *it))));
@@ -93,7 +92,7 @@ impl Run<'_, '_> {
             let names = Vec::from_iter(tables.iter().flat_map(|it| self.placed(it, shard).names));
             if !names.is_empty()
                 && self.session.shards.holds(shard)
-                && self.drop_tables(shard, &names).await.is_none()
+                && self.drop_tables(shard, &names, error.is_some()).await.is_none()
             {
                 let held = self.session.shards.held(shard);
                 held.is_invalid = true;
@@ -191,8 +190,17 @@ impl Run<'_, '_> {
         Ok(has_enough)
     }
 
-    async fn drop_tables(&mut self, shard: ShardId, names: &[String]) -> Option<()> {
+    async fn drop_tables(
+        &mut self,
+        shard: ShardId,
+        names: &[String],
+        has_failed: bool,
+    ) -> Option<()> {
         self.session.shards.get(shard).is_usable().then_some(())?;
+        // An error packet has no status.
+        let has_ended = !has_failed
+            && self.request.statement.session_use().is_program
+            && !self.session.shards.get(shard).is_in_transaction();
         let sql = format!("DROP TEMPORARY TABLE IF EXISTS {}", names.join(", "));
         if !sql.is_ascii()
             || self.session.settings.variables.keys().any(|name| name.ends_with("_read_only"))
@@ -200,7 +208,13 @@ impl Run<'_, '_> {
             self.shard_for_router(shard).await.ok()?;
             self.session.handle.end_statement().await;
         }
-        self.session.shards.get(shard).execute(sql).await.ok().map(drop)
+        let connection = self.session.shards.get(shard);
+        connection.execute(sql).await.ok()?;
+        // Without `autocommit`, the `DROP` starts a transaction on MySQL. It is not the procedure's.
+        if has_ended && connection.is_in_transaction() {
+            connection.execute("COMMIT").await.ok()?;
+        }
+        Some(())
     }
 }
 

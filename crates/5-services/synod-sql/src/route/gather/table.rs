@@ -18,8 +18,7 @@ pub struct TemporaryTable {
     pub original: String,
     /// That table's columns as its server describes them, if they could be read.
     pub original_columns: Vec<Column>,
-    /// Its storage engine.
-    pub engine: &'static str,
+    engine: &'static str,
     table: String,
     /// `LOCK TABLES` admits a table only under the alias with which it was locked.
     alias: String,
@@ -146,6 +145,21 @@ impl TemporaryTable {
             "CREATE TEMPORARY TABLE {} {parts} ENGINE = {} {select}",
             self.names[0], self.engine
         )
+    }
+
+    /// Makes it keep its rows through a rollback. It loses the keys that such an engine may find too long.
+    pub fn use_engine_without_transactions(&mut self, is_mariadb: bool) {
+        const KEY_BYTES_MAX: usize = 1000;
+        let max_bytes = |column: &ColumnSchema| match column.size().parse::<usize>() {
+            Ok(length) if column.collation.is_some() => 4 * length,
+            length => length.unwrap_or(0).max(32),
+        };
+        self.engine = if is_mariadb { "Aria" } else { "MyISAM" };
+        let columns = &self.columns;
+        self.keys.retain(|key| {
+            let parts = columns.iter().filter(|(it, _)| key.contains(&quote_name(&it.name)));
+            parts.map(|(column, _)| max_bytes(column)).sum::<usize>() <= KEY_BYTES_MAX
+        });
     }
 
     /// What precedes a list of rows. A row that two batches of keys have found is stored once.
