@@ -5,6 +5,7 @@
 use std::path::Path;
 use std::process::Command;
 
+use rustix::process::{Pid, Signal, kill_process};
 use synod_testkit::clients::{libraries, program, required};
 use synod_testkit::port::Ports;
 use synod_testkit::process::Process;
@@ -41,12 +42,12 @@ fn keycloak_keeps_running_while_its_users_are_split() {
             assert!(server.is_running(), "Keycloak has exited");
             server.stdout().contains("Listening on").then_some(())
         });
-        run_steps(
-            Path::new("python3"),
-            "keycloak_client.py",
-            &format!("http://{}", ports.address(0)),
-            split,
-        )
+        let url = format!("http://{}", ports.address(0));
+        let output = run_steps(Path::new("python3"), "keycloak_client.py", &url, split);
+        // The script passes this signal on to Java, which would outlive a kill.
+        kill_process(Pid::from_raw(server.id() as i32).unwrap(), Signal::TERM).unwrap();
+        server.wait(3 * TIMEOUT);
+        output
     });
 }
 
