@@ -106,12 +106,12 @@ impl Statement {
         catalog.bits_with_cascades(self.tables(catalog))
     }
 
-    /// A bit for each of the catalog's tables that it may touch.
+    /// A bit for each of the catalog's tables that the statement may touch.
     pub fn own_bits(&self, catalog: &Catalog) -> u64 {
         Changes::bits(self.tables(catalog))
     }
 
-    /// A bit for each of its tables, and for those to which their changes may cascade.
+    /// A bit for each of the statement's tables, and for those to which their changes may cascade.
     pub fn cascade_bits(&self, catalog: &Catalog) -> u64 {
         Changes::bits(catalog.with_cascades(self.tables(catalog)))
     }

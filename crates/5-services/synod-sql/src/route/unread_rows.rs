@@ -8,7 +8,8 @@ use crate::syntax::{Body, ColumnName};
 use crate::{Catalog, Changes, Context, ForeignKey, ReferenceAction, Statement};
 
 impl Statement {
-    /// A bit for each such table. With `has_new_rows`, [`Self::new_rows`] reads the rows that it matches.
+    /// A bit for each table in which the write may change primary keys that the router has not read.
+    /// `has_new_rows` means that [`Self::new_rows`] reads the keys of the rows that the write matches.
     pub fn unread_tables(&self, context: &Context<'_>, has_new_rows: bool) -> u64 {
         let (planner, catalog) = (Planner::new(self, context), context.catalog);
         let distributed = |name| planner.distributed(name).ok().flatten();

@@ -5,11 +5,11 @@
 /// What the statements of a procedure's body have shown so far.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Rollbacks {
-    /// It has a `ROLLBACK`, other than to one of its own savepoints.
+    /// The body has a `ROLLBACK`, other than to one of its own savepoints.
     pub has_any: bool,
-    /// A statement that may read a table can run after that.
+    /// A statement that may read a table can run after such a `ROLLBACK`.
     pub may_precede_read: bool,
-    /// The next statement can run after that.
+    /// The next statement can run after such a `ROLLBACK`.
     is_pending: bool,
     /// The current statement is in a handler that ends the procedure.
     is_in_last_handler: bool,
@@ -24,8 +24,8 @@ impl Rollbacks {
         let has = |any: &str| any.split(' ').any(|word| words.contains(&word.as_bytes()));
         if !is_in_handler {
             self.is_pending &= !self.is_in_last_handler;
-            let own = words.iter().take_while(|word| **word != b"handler");
-            self.block_count += own.filter(|word| **word == b"begin").count();
+            let before_handler = words.iter().take_while(|word| **word != b"handler");
+            self.block_count += before_handler.filter(|word| **word == b"begin").count();
             self.is_in_last_handler = !self.is_pending
                 && self.block_count == 1
                 && words.windows(2).any(|pair| pair[0] == b"exit" && pair[1] == b"handler");
@@ -38,7 +38,7 @@ impl Rollbacks {
                     self.savepoints.push(name.to_vec())
                 }
                 [b"rollback", rest @ ..]
-                    if !rest.iter().any(|word| self.savepoints.iter().any(|own| own == word)) =>
+                    if !rest.iter().any(|word| self.savepoints.iter().any(|name| name == word)) =>
                 {
                     (self.has_any, self.is_pending) = (true, true);
                     self.may_precede_read |= self.has_loop && !self.is_in_last_handler;

@@ -24,7 +24,7 @@ pub(crate) struct MovedFollowers {
     is_current: bool,
     /// The tables of the writes to a primary key that the snapshot has on another shard (`reused_keys.rs`).
     reused: u64,
-    /// The tables in which a write may have changed such a key unnoticed.
+    /// The tables in which the transaction may have written rows without reading their primary keys.
     unread: u64,
 }
 

@@ -34,7 +34,7 @@ pub(crate) struct ReadState {
     pub shards: Option<Vec<ShardId>>,
     /// For the next merge to finish, once every shard has begun to read.
     pub check: Option<Box<Check>>,
-    /// For a procedure's gathering to finish, before the procedure runs.
+    /// The check that the copies for a procedure must pass before it runs.
     before_program: Option<Box<Check>>,
     /// The open transaction ends with the current query.
     pub(super) has_own_transaction: bool,

@@ -42,7 +42,7 @@ pub struct Analysis<'c> {
     pub has_volatile_call: bool,
     /// The references that bare names of columns have been traced to.
     pub owners: BTreeMap<Span, usize>,
-    /// Empty unless the servers round quotients.
+    /// How the query uses each `AVG`. The map is empty unless the servers round quotients.
     pub averages: Averages,
 }
 

@@ -28,7 +28,7 @@ pub type Averages = BTreeMap<Span, Needed>;
 #[derive(Clone, Copy)]
 pub enum Quotient {
     Plain,
-    /// It has further digits. They are those of the `AVG` if the scale of its argument is known.
+    /// A quotient with more decimals. Given the scale of the `AVG`'s argument, it has the `AVG`'s digits.
     Wide(Option<usize>),
 }
 
@@ -161,14 +161,14 @@ impl Analysis<'_> {
         tokens.any(|token| token.is_name() && self.planner.same_column(token.span, alias))
     }
 
-    /// Whether it is a number of decimals that every `AVG` has.
+    /// Whether the expression is a literal of at most [`AVERAGE_SCALE_MIN`].
     fn is_small_scale(&self, expr: &Expr) -> bool {
         let Op::Literal(TokenKind::Number, span) = expr.op else { return false };
         let number = str::from_utf8(span.of(self.planner.sql)).ok().and_then(|it| it.parse().ok());
         number.is_some_and(|scale: usize| scale <= AVERAGE_SCALE_MIN)
     }
 
-    /// The number of decimals, if it is exact arithmetic on literals and on the columns among `names`.
+    /// The expression's scale, if it is exact arithmetic on literals and on the columns among `names`.
     fn scale_of(&self, expr: &Expr, names: Option<Names<'_>>) -> Option<usize> {
         let mut scales = expr.args.iter().map(|arg| self.scale_of(arg, names));
         match expr.op {

@@ -25,7 +25,7 @@ pub struct Summary {
     /// The parts of it whose columns may differ within a group.
     pub ignored: Vec<Span>,
     pub totals: Totals,
-    /// It cannot be used, because no quotient stands for one of its averages (`averages.rs`).
+    /// The summary is unusable, because no quotient can replace one of its averages (`averages.rs`).
     pub changes_average: bool,
     /// The order within a group, and the number of its rows to copy.
     pub first_rows: Option<(Vec<Text>, u64)>,

@@ -147,7 +147,7 @@ impl TemporaryTable {
         )
     }
 
-    /// Makes it keep its rows through a rollback. It loses the keys that such an engine may find too long.
+    /// Makes the table keep its rows through a rollback. Keys too long for the engine are left out.
     pub fn use_engine_without_transactions(&mut self, is_mariadb: bool) {
         const KEY_BYTES_MAX: usize = 1000;
         let max_bytes = |column: &ColumnSchema| match column.size().parse::<usize>() {
