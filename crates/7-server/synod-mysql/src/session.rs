@@ -48,6 +48,8 @@ pub(crate) struct Session<'a> {
     pub sample: Option<Vec<String>>,
     /// The temporary tables that the current statement reads in place of others.
     pub copies: Vec<synod_sql::TemporaryTable>,
+    /// While a procedure runs, these lock the sharded tables that it reads.
+    pub second_connections: Option<Box<Connections<'a>>>,
 }
 
 /// What a client can ask about its earlier statements, whose connections others may be using by then.
@@ -101,6 +103,7 @@ impl<'a> Session<'a> {
             may_run_stored_program: false,
             programs: ProgramState::default(),
             copies: Vec::new(),
+            second_connections: None,
         }
     }
 
@@ -155,7 +158,8 @@ impl<'a> Session<'a> {
     /// Tells the search for deadlocks which connections can still have locks. No query may be running.
     pub fn forget_idle_connections(&self) {
         lock(&self.handle.activity).keep_connections(|connection| {
-            self.shards.held.iter().any(|held| {
+            let second = self.second_connections.iter().flat_map(|it| &it.held);
+            self.shards.held.iter().chain(second).any(|held| {
                 (held.branch.is_some() || self.shards.has_table_locks)
                     && *connection == (held.shard, held.connection.greeting().connection_id)
             })

@@ -176,8 +176,12 @@ impl Session<'_> {
         if let Some(unchecked) = unchecked {
             self.settings.variables = unchecked;
         }
-        if let Some(transaction) = &mut self.shards.transaction {
-            transaction.may_have_locks |= request.statement.may_lock_rows();
+        if let Some(open) = self.shards.transaction.as_mut().filter(|_| statement.may_lock_rows()) {
+            open.may_have_locks = true;
+            // A procedure can neither write nor lock such a table.
+            if !needs.is_program {
+                open.locked_tables |= statement.own_bits(&self.router.cluster.store.catalog());
+            }
         }
         self.programs.is_current = false;
         if may_start {

@@ -35,6 +35,8 @@ pub(crate) struct Transaction {
     pub is_plain: bool,
     /// One of its statements may have locked or changed a row.
     pub may_have_locks: bool,
+    /// The bits of the distributed tables in which those statements may have exclusive locks.
+    pub locked_tables: u64,
     /// False while a server would not count it yet: it is implicit, and has used no table.
     pub is_started: bool,
     /// With consistent reads: none of the client's statements has used a table in it.
@@ -75,6 +77,7 @@ impl Connections<'_> {
             later_savepoints: BTreeSet::new(),
             is_plain: false,
             may_have_locks: false,
+            locked_tables: 0,
             is_started: false,
             may_take_snapshot: true,
             snapshot_mode: self.next_snapshot_mode,

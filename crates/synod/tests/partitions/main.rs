@@ -42,6 +42,7 @@ mod sql_isolation_programs;
 mod sql_moved_keys;
 mod sql_pools;
 mod sql_procedure_copies;
+mod sql_procedure_locks;
 mod sql_programs;
 mod sql_resharding;
 mod sql_schema;

@@ -46,7 +46,8 @@ impl DeadlockDetector {
         let waiting = Vec::from_iter(own.iter().filter(|it| it.waits_across_shards()).cloned());
         let period = now_ms / PERIOD_MS;
         let is_new = replace(&mut self.last_period, period) != period;
-        if waiting.len() + others.iter().filter(|it| it.waits_across_shards()).count() < 2 {
+        let all_waiting = waiting.iter().chain(others.iter().filter(|it| it.waits_across_shards()));
+        if all_waiting.map(|it| 1 + usize::from(it.has_second_connections)).sum::<usize>() < 2 {
             self.suspects.clear();
             return (waiting, false);
         }
@@ -113,14 +114,13 @@ fn next_victim(
         }
     }
     // Without names, a queue for one row looks like a cycle. Its server would have ended a real one.
-    let must_cross = level != Evidence::Named;
-    if must_cross && waits.iter().all(|wait| wait.connection.0 == waits[0].connection.0) {
-        return None;
-    }
+    let must_cross = |at: usize| level != Evidence::Named && !all[at].has_second_connections;
+    let can_cross = waits.iter().any(|wait| wait.connection.0 != waits[0].connection.0);
     let mut candidates = Vec::from_iter((0..all.len()).filter(|at| all[*at].waits_across_shards()));
+    candidates.retain(|at| can_cross || !must_cross(*at));
     candidates
         .sort_by_key(|at| (all[*at].waiting_ms, Reverse(all[*at].started_ms), all[*at].session));
-    candidates.into_iter().find(|at| is_on_cycle(*at, &by_waiter, must_cross))
+    candidates.into_iter().find(|at| is_on_cycle(*at, &by_waiter, must_cross(*at)))
 }
 
 /// With `must_cross`, the cycle has waits on several shards.

@@ -25,10 +25,13 @@ pub struct Participant {
     pub connections: Vec<(ShardId, u32)>,
     /// The shards on which it may have locked rows.
     pub locked: Vec<ShardId>,
+    /// It holds locks through a second connection to a shard, so it can deadlock within one server unseen.
+    #[serde(default)]
+    pub has_second_connections: bool,
 }
 
 impl Participant {
-    /// A deadlock that no server sees includes at least two of these.
+    /// A deadlock that no server sees includes two of these, or one that has second connections.
     pub(super) fn waits_across_shards(&self) -> bool {
         self.waiting_ms.is_some() && self.connections.len() > 1
     }

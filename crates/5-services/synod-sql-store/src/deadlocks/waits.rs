@@ -61,6 +61,13 @@ pub(super) fn lock_waits(all: &[Participant], servers: &[ServerWaits]) -> Vec<Lo
             let Some(&(waiter, shard)) = owner else { continue };
             if query == RunningQuery::WaitsForTable {
                 waits.extend(unnamed_waits(all, waiter, (shard, id), query, Evidence::Inferred));
+                // It may queue behind a schema change that waits for its other connection.
+                waits.extend(all[waiter].has_second_connections.then(|| LockWait {
+                    waiter,
+                    connection: (shard, id),
+                    holders: vec![waiter],
+                    evidence: Evidence::Possible,
+                }));
             } else if server.listed.as_ref().is_some_and(|listed| listed.contains_key(&id)) {
                 waits.extend(server.listed_waits(&owners, id));
             } else if all[waiter].locked.contains(&shard) {

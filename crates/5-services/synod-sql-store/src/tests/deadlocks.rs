@@ -118,6 +118,29 @@ fn a_cycle_behind_many_possible_holders_ends_within_a_few_rounds() {
     assert!(!sessions.has_cycle());
 }
 
+#[test]
+fn a_cycle_through_a_second_connection_ends_although_it_is_on_one_server() {
+    for names in [Names::Exact, Names::Shared, Names::Denied] {
+        for is_cycle in [true, false] {
+            let sessions = Sessions(BTreeMap::from([
+                (0, Session { router: 0, since_ms: 0, wait: Some((0, 1)) }),
+                (1, Session { router: 0, since_ms: 10, wait: is_cycle.then_some((0, 0)) }),
+            ]));
+            let mut all = sessions.participants(0);
+            all[0].has_second_connections = true;
+            all[1].connections.truncate(1);
+            let (mut detector, mut victims) = (DeadlockDetector::default(), Vec::new());
+            for now_ms in (0..5_000).step_by(DeadlockDetector::TICK_MS as usize) {
+                if detector.on_tick(now_ms, &all, &[]).1 && victims.is_empty() {
+                    victims = detector.on_waits(now_ms, &all, &[sessions.server(0, names)]);
+                }
+            }
+            let positions = Vec::from_iter(victims.iter().map(|it| it.position));
+            assert_eq!(positions, Vec::from_iter(is_cycle.then_some(0)), "{names:?}");
+        }
+    }
+}
+
 impl Sessions {
     fn random(rng: &mut Rng) -> Sessions {
         let (count, mut sessions) = (rng.u32(2..=5), Sessions(BTreeMap::new()));
@@ -172,6 +195,7 @@ impl Sessions {
             waiting_ms: session.wait.map(|_| session.since_ms),
             connections: (0..3).map(|shard| (ShardId(shard), *id)).collect(),
             locked: (0..3).map(ShardId).collect(),
+            has_second_connections: false,
         }))
     }
 

@@ -170,6 +170,18 @@ pub struct Effects {
     pub unknown: Option<String>,
 }
 
+impl Effects {
+    pub(super) fn may_wait(&self) -> bool {
+        self.uses.iter().any(|(access, ObjectName { name, .. })| match access {
+            Access::Lock | Access::Write => true,
+            Access::Function => {
+                ["get_lock", "sleep"].iter().any(|it| name.eq_ignore_ascii_case(it))
+            }
+            Access::Read | Access::Procedure => false,
+        })
+    }
+}
+
 /// How a name is used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

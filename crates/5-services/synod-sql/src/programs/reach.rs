@@ -196,12 +196,31 @@ impl Statement {
         })
     }
 
-    /// Whether its routines read a table, and neither lock nor change one.
+    /// Whether one of its programs may wait for another session: it changes or locks rows, takes a named
+    /// lock, or sleeps.
+    pub fn has_waiting_program(&self, catalog: &Catalog) -> bool {
+        self.reach(catalog).programs.iter().any(|program| program.effects.may_wait())
+    }
+
+    /// Whether it or its programs can learn of another session's work other than from their temporary copies.
+    pub fn sees_more_than_copies(&self, catalog: &Catalog) -> bool {
+        let (copied, own) = (self.partial_tables(catalog), self.effects(catalog));
+        let is_copied = |table: &ObjectName| {
+            catalog.is_database(table.database.as_bytes()) && copied.contains(&*table.name)
+        };
+        let programs = catalog.reach(&own).programs;
+        programs.iter().map(|program| &program.effects).chain([&own]).any(|effects| {
+            effects.may_wait()
+                || effects.uses.iter().any(|(access, name)| access.is_to_rows() && !is_copied(name))
+        })
+    }
+
+    /// Whether its routines read a table, and wait for no other session.
     pub fn has_reading_program(&self, catalog: &Catalog) -> bool {
         let reach = self.reach(catalog);
         let routines = reach.programs.iter().filter(|it| it.is_routine());
-        let accesses = routines.flat_map(|routine| &routine.effects.uses).map(|it| it.0);
-        accesses.filter(|access| access.is_to_rows()).max() == Some(Access::Read)
+        let mut uses = routines.clone().flat_map(|routine| &routine.effects.uses);
+        uses.any(|it| it.0 == Access::Read) && !routines.clone().any(|it| it.effects.may_wait())
     }
 
     /// A table or view that one of its routines uses on the primary shard, without a temporary copy.

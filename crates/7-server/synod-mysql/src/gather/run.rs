@@ -89,7 +89,7 @@ impl<'a> Run<'_, 'a> {
                     Broadcast::Refused => gathering.forbid_broadcast(),
                 }
             }
-            if statement.session_use().is_program {
+            if !statement.is_fetch() && !gather.whole_tables.is_empty() {
                 Box::pin(self.session.check_program_copies(self.request, self.catalog)).await?;
             }
             let (query, tables) = gathering.rewrite()?;

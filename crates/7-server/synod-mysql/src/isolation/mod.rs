@@ -2,12 +2,14 @@
 //!
 //! Where it can, a read gets read views that agree (`views.rs`). Otherwise the statement runs, and is
 //! repeated if a commit has come between its shards (`overlap.rs`) or between its steps (`rereads.rs`).
+//! A routine that cannot be repeated gets locks on the tables that it reads (`locked_copies.rs`).
 
 mod binlog;
 mod copies;
 mod costs;
 mod early_view;
 mod leaderless;
+mod locked_copies;
 mod moved_followers;
 mod opening;
 mod overlap;

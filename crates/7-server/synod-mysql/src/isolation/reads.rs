@@ -11,6 +11,8 @@ use synod_sql::{Catalog, Changes, Context, Gather, Kind, Merge, ProgramNeed, Que
 use tokio::time::{Instant, timeout};
 
 use super::binlog::Position;
+use super::early_view::Sample;
+use super::locked_copies::{AfterCopying, Copying};
 use super::overlap::not_isolated;
 use super::rereads::Rereads;
 use super::{Attempts, Check, MAX_DELAY, OVERLAPPED};
@@ -34,27 +36,32 @@ pub(crate) struct ReadState {
     pub shards: Option<Vec<ShardId>>,
     /// For the next merge to finish, once every shard has begun to read.
     pub check: Option<Box<Check>>,
-    /// The check that the copies for a procedure must pass before it runs.
-    before_program: Option<Box<Check>>,
+    /// The check that the copies for a routine must pass before it runs.
+    pub(super) after_copying: Option<AfterCopying>,
+    /// From the time between the locking of those copies and the routine.
+    pub(super) sample: Option<Arc<Sample>>,
+    /// A procedure that only reads runs in the transaction that has made its copies.
+    shares_snapshot: bool,
     /// The open transaction ends with the current query.
     pub(super) has_own_transaction: bool,
     pub(super) rereads: Rereads,
 }
 
 /// What a query comes to, unless it fails.
-enum Answer {
+pub(super) enum Answer {
     /// `None` if it must be planned again.
     Done(Option<Outcome>),
     MustGather(Gather),
 }
 
-struct Run<'s, 'a> {
-    session: &'s mut Session<'a>,
-    request: Request<'s>,
+pub(super) struct Run<'s, 'a> {
+    pub session: &'s mut Session<'a>,
+    pub request: Request<'s>,
     context: &'s Context<'s>,
-    catalog: &'s Catalog,
+    pub catalog: &'s Catalog,
     read: Read<'s>,
     tables: u64,
+    copying: Copying,
 }
 
 impl Session<'_> {
@@ -68,7 +75,8 @@ impl Session<'_> {
         Box::pin(async move {
             let (catalog, tables) =
                 (context.catalog, request.statement.table_bits(context.catalog));
-            let mut run = Run { session: self, request, context, catalog, read, tables };
+            let copying = Copying::Plain;
+            let mut run = Run { session: self, request, context, catalog, read, tables, copying };
             match run.choose().await? {
                 Answer::Done(outcome) => Ok(outcome),
                 Answer::MustGather(gather) => {
@@ -80,21 +88,28 @@ impl Session<'_> {
 
     /// Precedes a procedure. With `autocommit`, each of its statements must be a transaction of its own.
     pub async fn end_own_transaction(&mut self) -> Result<(), SqlError> {
-        match std::mem::take(&mut self.reads.has_own_transaction) {
+        match !self.reads.shares_snapshot && std::mem::take(&mut self.reads.has_own_transaction) {
             true => self.shards.commit().await,
             false => Ok(()),
         }
     }
 
-    /// Follows the copying for a procedure. Fails with [`OVERLAPPED`] unless the copies are of one moment.
+    /// Follows the copying for a routine. Fails with [`OVERLAPPED`] unless the copies are of one moment.
     pub async fn check_program_copies(
         &mut self,
         request: Request<'_>,
         catalog: &Catalog,
     ) -> Result<(), SqlError> {
-        let Some(check) = self.reads.before_program.take() else { return Ok(()) };
-        self.reread(request, catalog).await?;
-        self.finish_check(&check).await
+        match self.reads.after_copying.take() {
+            None => Ok(()),
+            Some(AfterCopying::Locked(snapshot)) => {
+                self.after_locking(request, catalog, snapshot).await
+            }
+            Some(AfterCopying::Finish(check)) => {
+                self.reread(request, catalog).await?;
+                self.finish_check(&check).await
+            }
+        }
     }
 }
 
@@ -113,6 +128,14 @@ impl Run<'_, '_> {
             return self.execute().await;
         }
         let needs_views = !locks && (is_alone || !session.locks_gaps());
+        if matches!(self.read, Read::Gather(gather) if !gather.whole_tables.is_empty()) {
+            self.copying = Box::pin(session.choose_copying(statement, self.catalog)).await?;
+        }
+        if let Copying::Locked(snapshot) = self.copying
+            && statement.session_use().is_program
+        {
+            return Box::pin(self.on_locked_copies(snapshot)).await;
+        }
         if needs_views
             && matches!(self.read, Read::Scatter(..))
             && self.is_repeatable()
@@ -177,6 +200,7 @@ impl Run<'_, '_> {
             session.shards.begin().characteristics.read_only = Some(false);
         }
         session.reads.has_own_transaction = true;
+        session.reads.shares_snapshot = self.copying == Copying::SharedSnapshot;
         let result = Box::pin(self.in_transaction()).await;
         let is_open = std::mem::take(&mut self.session.reads.has_own_transaction);
         self.session.handle.end_statement().await;
@@ -219,6 +243,9 @@ impl Run<'_, '_> {
     }
 
     async fn in_transaction(&mut self) -> Result<Answer, SqlError> {
+        if let Copying::Locked(snapshot) = self.copying {
+            return Box::pin(self.on_locked_copies(snapshot)).await;
+        }
         let (shards, session) = (self.shards(), &mut *self.session);
         let shards = session.acquire_available(self.catalog, &shards).await?;
         if !session.locks_gaps() {
@@ -307,9 +334,9 @@ impl Run<'_, '_> {
             let check = self.session.start_check(Changes::writes(self.tables), false).await?;
             let is_last_resort = attempts.failure_count >= ATTEMPTS_WITHOUT_LOCKS;
             self.session.start_rereads(statement, self.catalog, shards, is_last_resort).await?;
-            self.session.reads.before_program = Some(Box::new(check));
+            self.session.reads.after_copying = Some(AfterCopying::Finish(Box::new(check)));
             let result = self.execute_on(shards).await;
-            self.session.reads.before_program = None;
+            self.session.reads.after_copying = None;
             self.session.reads.rereads = Rereads::default();
             match result {
                 Err(error) if error.code == OVERLAPPED => attempts.repeat(self.session.router)?,
@@ -344,7 +371,7 @@ impl Run<'_, '_> {
         Ok(())
     }
 
-    async fn execute_on(&mut self, shards: &[ShardId]) -> Result<Answer, SqlError> {
+    pub async fn execute_on(&mut self, shards: &[ShardId]) -> Result<Answer, SqlError> {
         self.session.reads.shards = Some(shards.to_vec());
         let result = self.execute().await;
         self.session.reads.shards = None;
@@ -368,7 +395,7 @@ impl Run<'_, '_> {
         }
     }
 
-    fn shards(&self) -> Vec<ShardId> {
+    pub fn shards(&self) -> Vec<ShardId> {
         match self.read {
             Read::Scatter(queries, ..) => queries.iter().map(|query| query.shard).collect(),
             Read::Gather(_) => self.request.statement.possible_shards(self.catalog),

@@ -25,6 +25,17 @@ pub(super) struct Rereads {
     positions: Vec<Position>,
 }
 
+impl Rereads {
+    /// Makes the steps take shared locks. With `is_checked`, they are recorded for a second reading.
+    pub(super) fn with_locks(is_checked: bool) -> Self {
+        Rereads { steps: is_checked.then(Vec::new), takes_locks: true, positions: Vec::new() }
+    }
+
+    pub(super) fn stop_locking(&mut self) {
+        self.takes_locks = false;
+    }
+}
+
 impl Session<'_> {
     pub(super) async fn start_rereads(
         &mut self,
@@ -76,7 +87,11 @@ impl Session<'_> {
             let modes = format!("'{}'", Vec::from_iter(modes).join(","));
             Arc::make_mut(&mut self.settings.variables).insert("sql_mode".into(), modes);
         }
+        let is_beside = self.reads.rereads.takes_locks && self.swap_second_connections();
         let captured = self.capture_into(request, CursorWriter::with_limit(max_bytes)).await;
+        if is_beside {
+            self.swap_second_connections();
+        }
         (self.diagnostics.warnings, self.settings.variables) = (warnings, variables);
         let captured = captured.and_then(|mut captured| {
             if let Some(steps) = steps.as_mut().filter(|_| is_checked) {
