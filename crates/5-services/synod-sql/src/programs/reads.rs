@@ -6,8 +6,8 @@
 use std::ops::BitOr;
 
 use super::Text;
-use crate::syntax::Token;
-use crate::{Catalog, Changes};
+use crate::Catalog;
+use crate::syntax::{Token, TokenKind};
 
 /// What some SQL may contain.
 #[derive(Clone, Copy, Default)]
@@ -18,10 +18,6 @@ pub struct ProgramReads {
     pub has_select_statement: bool,
     /// A read that takes no locks within a function of a `SELECT`.
     pub has_subquery: bool,
-    /// The bits of the tables that a `SELECT` statement may read, which uses the snapshot.
-    pub snapshot_tables: u64,
-    /// The bits of the tables that any other query may read, which sees the latest rows.
-    pub latest_tables: u64,
 }
 
 impl ProgramReads {
@@ -32,31 +28,19 @@ impl ProgramReads {
         uses_savepoints: true,
         has_select_statement: true,
         has_subquery: true,
-        snapshot_tables: u64::MAX,
-        latest_tables: u64::MAX,
     };
 
     /// The text may be in any SQL mode.
     pub fn of(sql: &[u8], catalog: &Catalog) -> Self {
-        let mut all = Vec::new();
-        for text in Text::readings(sql, catalog) {
-            let references = text.references(0, catalog.database()).into_iter();
-            let (mut tables, mut start) =
-                (references.filter(|it| it.access.is_to_rows()).peekable(), 0);
-            for end in (0..text.tokens.len()).filter(|at| text.ends_statement(*at)) {
-                let mut bits = 0;
-                while let Some(table) = tables.next_if(|it| it.first < end) {
-                    bits |= Changes::bit(table.name.name.as_bytes());
-                }
-                all.push(Self::of_statement(sql, &text.tokens[start..end], bits));
-                start = end + 1;
-            }
-        }
-        all.into_iter().reduce(BitOr::bitor).unwrap_or(Self::UNKNOWN)
+        let texts = Text::readings(sql, catalog);
+        let is_end = |token: &Token| token.kind == TokenKind::End || token.is(sql, ";");
+        let statements = texts.iter().flat_map(|text| text.tokens.split(is_end));
+        let all = statements.map(|tokens| Self::of_statement(sql, tokens));
+        all.reduce(BitOr::bitor).unwrap_or(Self::UNKNOWN)
     }
 
-    /// The tokens may begin with the program's header, and with conditions. They name the `tables`.
-    fn of_statement(sql: &[u8], tokens: &[Token], tables: u64) -> Self {
+    /// The tokens may begin with the program's header, and with conditions.
+    fn of_statement(sql: &[u8], tokens: &[Token]) -> Self {
         let is = |at: usize, words: &str| {
             tokens.get(at).is_some_and(|token| words.split(' ').any(|word| token.is(sql, word)))
         };
@@ -85,9 +69,8 @@ impl ProgramReads {
                 && !is(at.wrapping_sub(4), "for")
         };
         let queries = Vec::from_iter((0..tokens.len()).filter(|&at| is_query(at)));
-        let is_statement = |at: usize| write.is_none_or(|verb| at < verb) && !is_operand(at);
-        let has_select_statement = queries.iter().any(|&at| is_statement(at));
-        let begins_with_select = queries.first().is_some_and(|&at| is_statement(at));
+        let has_select_statement =
+            queries.iter().any(|&at| write.is_none_or(|verb| at < verb) && !is_operand(at));
         // A locking clause does not apply to subqueries.
         let locks = queries.len() == 1
             && (0..tokens.len()).any(|at| is(at, "for in") && is(at + 1, "update share"));
@@ -106,8 +89,6 @@ impl ProgramReads {
             uses_savepoints: has("savepoint") || has("rollback") && has("to"),
             has_select_statement,
             has_subquery: has_source || deletes_by_join,
-            snapshot_tables: if has_select_statement { tables } else { 0 },
-            latest_tables: if begins_with_select && write.is_none() { 0 } else { tables },
         }
     }
 }
@@ -122,8 +103,6 @@ impl BitOr for ProgramReads {
             uses_savepoints: self.uses_savepoints | other.uses_savepoints,
             has_select_statement: self.has_select_statement | other.has_select_statement,
             has_subquery: self.has_subquery | other.has_subquery,
-            snapshot_tables: self.snapshot_tables | other.snapshot_tables,
-            latest_tables: self.latest_tables | other.latest_tables,
         }
     }
 }
@@ -151,23 +130,6 @@ mod tests {
                 expected,
                 "{body}"
             );
-        }
-    }
-
-    #[test]
-    fn a_table_is_read_from_the_snapshot_only_by_a_select_statement() {
-        for (body, expected) in [
-            ("SELECT n INTO v FROM u; UPDATE w SET n = (SELECT 1 FROM x)", (true, false)),
-            ("SELECT n INTO v FROM w; UPDATE w SET n = (SELECT n FROM u)", (false, true)),
-            ("INSERT INTO w SELECT n FROM u", (false, true)),
-            ("IF (SELECT n FROM u) THEN SELECT n FROM u; END IF", (true, true)),
-            ("DECLARE c CURSOR FOR SELECT (SELECT n FROM u)", (true, false)),
-        ] {
-            let sql = format!("CREATE PROCEDURE p() BEGIN {body}; END");
-            let reads = ProgramReads::of(sql.as_bytes(), &Catalog::default());
-            let has_table = |bits| bits & Changes::bit(b"u") != 0;
-            let actual = (has_table(reads.snapshot_tables), has_table(reads.latest_tables));
-            assert_eq!(actual, expected, "{body}");
         }
     }
 }

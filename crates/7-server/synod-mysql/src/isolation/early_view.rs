@@ -191,7 +191,7 @@ impl Sample {
 
 impl Router {
     /// One that has started during this call.
-    pub(super) async fn sample(&self) -> Arc<Sample> {
+    async fn sample(&self) -> Arc<Sample> {
         let (called_at, shared) = (Instant::now(), self.last_sample.clone());
         let mut last = shared.lock().await;
         let sample = match last.take().filter(|sample| sample.started_at > called_at) {

@@ -32,9 +32,6 @@ impl Router {
         }
         let has_select = all.has_select_statement || *statement.kind() != Kind::Write;
         all.opens_view |= has_select && has_function_or_view && all.has_subquery;
-        if has_function_or_view && all.has_select_statement {
-            all.snapshot_tables |= all.latest_tables;
-        }
         Ok(all)
     }
 

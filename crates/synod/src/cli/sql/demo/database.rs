@@ -137,12 +137,13 @@ fn failed(action: &str, folder: &Path) -> Failure {
 const STOP_WITH_STDIN: &str = r#"exec 3<&0; (read line <&3; kill 0) & exec "$@" </dev/null"#;
 
 /// The socket's path is relative to the data directory, because its length is limited.
-const SERVER_FLAGS: [&str; 6] = [
+const SERVER_FLAGS: [&str; 7] = [
     "--bind-address=127.0.0.1",
     "--socket=server.sock",
     "--skip-name-resolve",
     "--log-bin=binlog",
     "--binlog-format=ROW",
+    "--log-bin-trust-function-creators",
     "--character-set-server=utf8mb4",
 ];
 
