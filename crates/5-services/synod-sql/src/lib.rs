@@ -54,8 +54,8 @@ pub use moves::Moves;
 pub use parent::{MAX_LOOKUP_KEYS, Parent, ParentShards};
 pub use plan::*;
 pub use programs::{
-    Access, Effects, LoggedStatement, ObjectName, Program, ProgramKind, ProgramNeed, ProgramNeeds,
-    ProgramReads, Programs, split_trigger,
+    Access, Argument, CopyNeeds, Effects, LoggedStatement, ObjectName, Program, ProgramKind,
+    ProgramNeed, ProgramNeeds, ProgramReads, Programs, RoutineCall, RoutineReads, split_trigger,
 };
 pub use proposal::{
     Demand, Forecast, GROWTH, Input, MAX_SAMPLE_READS, Observed, Proposal, ProposedAction,

@@ -178,9 +178,10 @@ impl Session<'_> {
         }
         if let Some(open) = self.shards.transaction.as_mut().filter(|_| statement.may_lock_rows()) {
             open.may_have_locks = true;
-            // A procedure can neither write nor lock such a table.
-            if !needs.is_program {
-                open.locked_tables |= statement.own_bits(&self.router.cluster.store.catalog());
+            // Only procedures need this, and they can neither write nor lock such a table.
+            let catalog = self.router.cluster.store.catalog();
+            if !needs.is_program && !catalog.programs.0.is_empty() {
+                open.locked_tables |= statement.cascade_bits(&catalog);
             }
         }
         self.programs.is_current = false;

@@ -23,6 +23,8 @@ const SCHEMA: &str = "CREATE TABLE accounts (id INT PRIMARY KEY, n INT)
     CREATE PROCEDURE update_from_sum() BEGIN \
         UPDATE total SET difference = n - (SELECT SUM(n) FROM accounts) WHERE id = 1; \
         SELECT difference FROM total WHERE id = 1 FOR UPDATE; END
+    CREATE PROCEDURE assign() BEGIN DECLARE t INT DEFAULT (SELECT n FROM total); \
+        SET t = t - COALESCE((SELECT SUM(n) FROM accounts), 0); SELECT t; END
     CREATE PROCEDURE only_read() SELECT n - (SELECT SUM(n) FROM accounts) FROM total
     CREATE PROCEDURE read_in_both_ways() BEGIN \
         UPDATE total SET difference = n - (SELECT SUM(n) FROM accounts); \
@@ -33,8 +35,9 @@ const SCHEMA: &str = "CREATE TABLE accounts (id INT PRIMARY KEY, n INT)
     CREATE FUNCTION account_sum() RETURNS INT READS SQL DATA RETURN (SELECT SUM(n) FROM accounts)";
 
 /// The last statement of each returns the difference.
-const LOCKING_READERS: [&[&str]; 6] = [
+const LOCKING_READERS: [&[&str]; 7] = [
     &["CALL lock_and_read()"],
+    &["CALL assign()"],
     &["CALL own_transaction()"],
     &["CALL update_from_sum()"],
     &["SELECT locked_difference()"],
@@ -144,13 +147,13 @@ fn locks_end_with_the_procedure_and_one_that_only_reads_takes_none() {
     assert_eq!(run(&mut reader, &["BEGIN", "CALL only_read()"]).unwrap().unwrap(), "0");
     writer.execute("ROLLBACK");
 
-    // The procedure takes the transaction's snapshot.
     run(&mut reader, &["BEGIN", "CALL lock_and_read()"]).unwrap();
-    writer.execute("UPDATE accounts SET n = n + 1");
     assert_eq!(reader.number("SELECT SUM(n) FROM accounts"), 20);
+    writer.execute("UPDATE accounts SET n = n + 1");
     // As on one server, a query then reads the snapshot, and the subquery of a write the latest rows.
     assert_eq!(reader.number("CALL lock_and_read()"), 0);
     assert_eq!(reader.number("CALL update_from_sum()"), -2);
+    assert_eq!(reader.number("CALL assign()"), -2);
     let error = reader.error("CALL read_in_both_ways()");
     assert!(error.code == code::DEADLOCK && error.message.contains("first read"), "{error}");
     let again = ["BEGIN", "SELECT * FROM accounts", "CALL read_in_both_ways()"];
@@ -171,6 +174,88 @@ fn a_procedure_sees_its_callers_writes_and_misses_no_row_of_another_session() {
     let insert =
         || _ = run(&mut writer, &["INSERT INTO accounts VALUES (3, 1)", "COMMIT"]).unwrap();
     assert_eq!(after_wait(&deployment, read, insert).unwrap_err().code, code::DEADLOCK);
+}
+
+#[test]
+fn a_call_locks_only_the_rows_of_its_key_and_gets_all_that_it_reads() {
+    let Some(deployment) = deploy() else { return };
+    deployment.sql(&["shard", "orders", "--by", "customer % 2"]);
+    let reference = Client::open(&deployment.servers[0].create_database("reference")).unwrap();
+    let (mut sides, mut writer) = ([deployment.connect(), reference], deployment.connect());
+    for side in &mut sides {
+        side.execute(
+            "CREATE TABLE orders (customer INT, id INT, code VARCHAR(9), n INT, \
+             PRIMARY KEY (customer, id)) CHARSET utf8mb4",
+        );
+        side.execute(
+            "INSERT INTO orders VALUES (1, 1, 'a', 1), (1, 2, 'B', 2), (2, 1, 'b', 4), (3, 1, 'c', 8)",
+        );
+        side.execute("CREATE TABLE log (n INT)");
+        side.execute("SET @one = 1, @b = 'b'");
+    }
+    for seed in synod_features::seeds(30) {
+        let mut rng = Rng::with_seed(seed);
+        let mut pick = |choices: &[&'static str]| choices[rng.usize(..choices.len())];
+        let terms = [
+            "customer = c",
+            "c = o.customer",
+            "code = t",
+            "n > 1",
+            "NOT customer = c",
+            "id = c + 1",
+            "n BETWEEN 0 AND customer = c",
+        ];
+        let joints = ["AND", "AND", "OR", "XOR"];
+        let mut query = || {
+            let condition = [pick(&terms), pick(&joints), pick(&terms)].join(" ");
+            format!("(SELECT SUM(n) FROM orders o WHERE {condition})")
+        };
+        let (first, second) = (query(), query());
+        let between = pick(&["DO 0", "DO 0", "SET c = c + 1", "SELECT 'a' INTO t"]);
+        let arguments =
+            pick(&["1, 'b'", "@one, @b", "'2', 'A'", "1.6, 'b'", "NULL, 'c'", "3, @none"]);
+        let procedure = format!(
+            "CREATE PROCEDURE p{seed}(c INT, t VARCHAR(9)) BEGIN DECLARE x INT DEFAULT {first}; \
+             {between}; INSERT INTO log VALUES (x); SELECT x, {second}; END"
+        );
+        let [actual, expected] = sides.each_mut().map(|side| {
+            side.execute(&procedure);
+            side.rows(format!("CALL p{seed}({arguments})"))
+        });
+        assert_eq!(actual, expected, "seed {seed}: {procedure}, with {arguments}");
+    }
+
+    let [client, _] = &mut sides;
+    let body = "BEGIN DELETE FROM log; SELECT SUM(n) FROM orders WHERE";
+    client.execute(format!("CREATE PROCEDURE one(c INT) {body} customer = c; END"));
+    client.execute(format!("CREATE PROCEDURE old() COMMENT 'synod:snapshot' {body} TRUE; END"));
+    run(&mut writer, &["BEGIN", "INSERT INTO orders VALUES (5, 1, 'd', 16), (6, 1, 'd', 32)"])
+        .unwrap();
+    client.execute("SET innodb_lock_wait_timeout = 1");
+    for (sql, sum) in [("CALL one(1)", 3), ("CALL one(@one)", 3), ("CALL old()", 15)] {
+        assert_eq!(client.number(sql), sum, "{sql}");
+    }
+    assert_eq!(client.error("CALL one(5)").code, code::LOCK_WAIT_TIMEOUT);
+}
+
+#[test]
+fn a_procedure_does_not_wait_for_the_locks_of_its_callers_cascade() {
+    let Some(deployment) = deploy() else { return };
+    for table in ["invoices", "items"] {
+        deployment.sql(&["shard", table, "--by", "id % 2"]);
+    }
+    let steps = [
+        "CREATE TABLE invoices (id INT PRIMARY KEY)",
+        "CREATE TABLE items (id INT PRIMARY KEY, FOREIGN KEY (id) REFERENCES invoices (id) \
+         ON DELETE CASCADE)",
+        "INSERT INTO invoices VALUES (0), (1)",
+        "INSERT INTO items VALUES (0), (1)",
+        "CREATE PROCEDURE p() BEGIN UPDATE total SET n = 0; SELECT COUNT(*) FROM items; END",
+        "BEGIN",
+        "DELETE FROM invoices WHERE id = 1",
+        "CALL p()",
+    ];
+    assert_eq!(run(&mut deployment.connect(), &steps).unwrap().unwrap(), "1");
 }
 
 #[test]
@@ -195,8 +280,7 @@ fn random_routines_beside_a_writer_find_no_difference() {
             });
             let results = Vec::from_iter((0..120).map(|_| {
                 let mode = (LEVELS[rng.usize(..2)], STARTS[rng.usize(..3)]);
-                // Without a transaction, a lock on `total` ends before the procedure reads the accounts.
-                let readers = LOCKING_READERS.iter().skip(usize::from(mode.1 == "DO 0"));
+                let readers = LOCKING_READERS.iter();
                 let readers = Vec::from_iter(readers.copied().chain([&["CALL only_read()"][..]]));
                 let statements = readers[rng.usize(..readers.len())];
                 (mode, statements, in_transaction(&mut reader, mode, statements))

@@ -92,7 +92,11 @@ fn is_on_insert(text: &Text<'_>, table: Option<usize>) -> bool {
     table.is_some_and(|table| text.is(table - 2, "insert"))
 }
 
-fn read<'a>(sql: &'a [u8], sql_mode: &str, catalog: &Catalog) -> Result<Text<'a>, SqlError> {
+pub(super) fn read<'a>(
+    sql: &'a [u8],
+    sql_mode: &str,
+    catalog: &Catalog,
+) -> Result<Text<'a>, SqlError> {
     let changes_syntax =
         |name: &&str| matches!(*name, "ANSI_QUOTES" | "NO_BACKSLASH_ESCAPES" | "ORACLE" | "MSSQL");
     let modes = Vec::from_iter(sql_mode.split(',').filter(changes_syntax));

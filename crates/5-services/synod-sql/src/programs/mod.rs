@@ -1,5 +1,7 @@
 //! Views, stored routines, triggers and events, which live on the primary shard. Start reading at `program`.
 
+mod calls;
+mod comparisons;
 mod definition;
 mod inline;
 mod literals;
@@ -11,9 +13,11 @@ mod reach;
 mod reads;
 mod references;
 mod router_tables;
+mod routine_reads;
 mod text;
 mod view;
 
+pub use calls::{Argument, RoutineCall};
 pub(crate) use definition::Header;
 pub use definition::split_trigger;
 pub use logged::LoggedStatement;
@@ -22,4 +26,5 @@ pub use program::{Access, Effects, ObjectName, Program, ProgramKind, Programs};
 pub(crate) use reach::Reach;
 pub use reads::ProgramReads;
 pub(crate) use router_tables::is_router_database;
+pub use routine_reads::{CopyNeeds, RoutineReads};
 pub(crate) use text::Text;

@@ -171,12 +171,12 @@ impl Text<'_> {
     }
 
     /// Not a function or a locking clause with the same word.
-    fn is_verb(&self, at: usize, words: &str) -> bool {
+    pub(super) fn is_verb(&self, at: usize, words: &str) -> bool {
         self.is_any(at, words) && !self.is(at + 1, "(") && !self.is(at.wrapping_sub(1), "for")
     }
 
     /// Parameters and declared variables, in lower case.
-    fn local_names(&self, first: usize) -> BTreeSet<String> {
+    pub(super) fn local_names(&self, first: usize) -> BTreeSet<String> {
         let parameters = if self.is(first, "(") { self.list_items(first + 1) } else { Vec::new() };
         let declarations = (first..self.tokens.len()).filter(|at| self.is(*at, "declare"));
         let variables = declarations.flat_map(|at| {

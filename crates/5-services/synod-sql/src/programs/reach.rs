@@ -196,18 +196,16 @@ impl Statement {
         })
     }
 
-    /// Whether one of its programs may wait for another session: it changes or locks rows, takes a named
-    /// lock, or sleeps.
-    pub fn has_waiting_program(&self, catalog: &Catalog) -> bool {
-        self.reach(catalog).programs.iter().any(|program| program.effects.may_wait())
+    /// Whether it or one of its programs changes or locks rows, takes a named lock, or sleeps.
+    pub fn may_wait(&self, catalog: &Catalog) -> bool {
+        let own = self.effects(catalog);
+        own.may_wait() || catalog.reach(&own).programs.iter().any(|it| it.effects.may_wait())
     }
 
     /// Whether it or its programs can learn of another session's work other than from their temporary copies.
     pub fn sees_more_than_copies(&self, catalog: &Catalog) -> bool {
         let (copied, own) = (self.partial_tables(catalog), self.effects(catalog));
-        let is_copied = |table: &ObjectName| {
-            catalog.is_database(table.database.as_bytes()) && copied.contains(&*table.name)
-        };
+        let is_copied = |table| catalog.table_named(table).is_some_and(|it| copied.contains(it));
         let programs = catalog.reach(&own).programs;
         programs.iter().map(|program| &program.effects).chain([&own]).any(|effects| {
             effects.may_wait()
@@ -244,6 +242,14 @@ impl Statement {
     pub fn partial_tables<'c>(&self, catalog: &'c Catalog) -> BTreeSet<&'c str> {
         let uses = self.reach(catalog).tables.into_iter();
         uses.filter(|one| one.by.is_some() && one.is_partial()).map(|one| one.name).collect()
+    }
+
+    /// Whether it names a distributed table itself, and its programs need temporary copies.
+    pub fn has_copies_beside_distributed_table(&self, catalog: &Catalog) -> bool {
+        let uses = self.reach(catalog).tables;
+        let has_partial =
+            |is_own| uses.iter().any(|it| it.by.is_none() == is_own && it.is_partial());
+        has_partial(true) && has_partial(false)
     }
 
     /// Whether it may run a program whose definition is being changed.

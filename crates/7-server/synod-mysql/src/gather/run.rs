@@ -77,6 +77,7 @@ impl<'a> Run<'_, 'a> {
             schemas: self.describe_tables(is_outside).await?,
             copies_all: is_outside,
             has_fixed_time: self.session.settings.variables.contains_key("timestamp"),
+            copy_filters: take(&mut self.session.reads.copy_filters),
         };
         let mut gathering = Gathering::new(statement, context, gather, &options)?;
         self.read_variables(&mut gathering).await?;

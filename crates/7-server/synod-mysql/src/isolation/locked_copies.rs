@@ -1,17 +1,17 @@
-//! Keeps the sharded tables that a routine reads from changing while it runs.
+//! Keeps the rows of sharded tables that a routine reads from changing while it runs.
 //!
 //! Their temporary copies are made before the routine starts. A routine that waits for a lock, or that sees
 //! newer rows of other tables, would otherwise find the copies without a commit that it has seen elsewhere.
-//! Shared locks on all their rows make the copies current until the routine ends.
+//! Shared locks make the copies current until the routine ends.
 //!
 //! A procedure may commit, which would release such locks. So second connections hold them, unless they
 //! would wait for the session's own transaction. A procedure cannot end a transaction that has such locks.
 
-use std::mem::swap;
+use std::mem::{swap, take};
 
 use synod_base::lock;
 use synod_mysql_wire::{SqlError, code};
-use synod_sql::{Catalog, Changes, Kind, ShardId, SnapshotMode, Statement};
+use synod_sql::{Argument, Catalog, Changes, Kind, ProgramNeed, ShardId, Statement};
 
 use super::reads::{Answer, Run};
 use super::rereads::Rereads;
@@ -19,7 +19,6 @@ use super::views::is_plain_query;
 use super::{Check, OVERLAPPED};
 use crate::session::Session;
 use crate::snapshot::REPEATABLE_READ;
-use crate::statement::Request;
 use crate::transaction::rolled_back;
 
 /// How the tables of a statement's routines are read.
@@ -29,23 +28,15 @@ pub(super) enum Copying {
     Plain,
     /// They are read from a snapshot, from which the routine must also read its other tables.
     SharedSnapshot,
-    /// They are read with shared locks.
-    Locked(Snapshot),
-}
-
-/// What a routine with locked copies has to do with its transaction's snapshot.
-#[derive(Clone, Copy, PartialEq)]
-pub(super) enum Snapshot {
-    Unused,
-    /// The routine takes the snapshot, so the other shards open their views before the locks end.
-    Taken,
-    /// The routine reads both an earlier snapshot and the latest rows. One copy serves both if they agree.
-    MustMatch,
+    /// They are read with shared locks. If the routine reads both an earlier snapshot and the latest rows,
+    /// one copy serves only if these are equal.
+    Locked { must_match_snapshot: bool },
 }
 
 /// The step between the copying and the routine.
 pub(super) enum AfterCopying {
-    Locked(Snapshot),
+    Nothing,
+    CompareWithSnapshot,
     Finish(Box<Check>),
 }
 
@@ -55,66 +46,56 @@ impl Session<'_> {
         statement: &Statement,
         catalog: &Catalog,
     ) -> Result<Copying, SqlError> {
-        let tables = copied_bits(statement, catalog);
-        if tables == 0 || !statement.sees_more_than_copies(catalog) {
+        // `SKIP LOCKED` must not wait, and gives no consistent view on one server either.
+        if copied_bits(statement, catalog) == 0 || statement.skips_locked() {
             return Ok(Copying::Plain);
         }
+        let needs = self.router.copy_needs(statement, catalog).await?;
         let reads = self.router.program_reads(statement, catalog).await?;
         let (open, is_call) =
             (self.shards.transaction.as_ref(), statement.session_use().is_program);
-        let can_end = open.is_none() || !self.shards.uses_xa(ShardId::PRIMARY);
-        let may_restart = is_call && reads.starts_transaction && can_end;
-        if open.is_some() && self.isolation() != Some(REPEATABLE_READ) {
-            // `SERIALIZABLE` locks all reads. Below, a function that only reads is checked after it has run.
-            let writes = statement.has_writing_program(catalog);
-            let needs_locks = if self.locks_gaps() { may_restart } else { is_call || writes };
-            return Ok(if needs_locks {
-                Copying::Locked(Snapshot::Unused)
-            } else {
-                Copying::Plain
-            });
-        }
-        // The router computes the values of a write with a query of its own.
-        let is_in_write = self.writes.unit_depth > 0;
-        let is_query = *statement.kind() == Kind::Read && !is_in_write;
-        let may_wait = statement.has_waiting_program(catalog)
-            || statement.has_locking_read()
-            || *statement.kind() == Kind::Write && !is_call;
+        let repeats_reads = self.isolation() == Some(REPEATABLE_READ);
         let has_snapshot =
-            is_plain_query(statement) || open.is_some_and(|open| open.views.may_be_open());
-        // Within a query, all reads of its functions use the snapshot.
-        let reads_latest = may_wait && !is_query && reads.latest_tables & tables != 0;
-        if !may_restart && !reads_latest && (has_snapshot || !may_wait) {
-            return Ok(Copying::SharedSnapshot);
+            is_plain_query(statement) || open.is_some_and(|it| it.views.may_be_open());
+        // The router computes the values of a write with a query of its own.
+        let is_query = *statement.kind() == Kind::Read && self.writes.unit_depth == 0;
+        let reads_latest = needs.reads_latest && !is_query;
+        if needs.accepts_old_rows
+            || !statement.sees_more_than_copies(catalog)
+                && !(reads_latest && repeats_reads && open.is_some())
+        {
+            return Ok(Copying::Plain);
         }
-        let reads_snapshot =
-            is_query || is_plain_query(statement) || reads.snapshot_tables & tables != 0;
-        let keeps_snapshot = !can_end
-            && (self.diagnostics.in_transaction || !self.settings.autocommit)
-            && self.shards.snapshot_mode() == SnapshotMode::Global;
-        Ok(Copying::Locked(match has_snapshot {
-            true if reads_snapshot => Snapshot::MustMatch,
-            false if keeps_snapshot && (reads_snapshot || is_in_write) => Snapshot::Taken,
-            _ => Snapshot::Unused,
-        }))
-    }
-
-    /// Fails with [`OVERLAPPED`] if the locked rows must match the snapshot, and do not.
-    pub(super) async fn after_locking(
-        &mut self,
-        request: Request<'_>,
-        catalog: &Catalog,
-        snapshot: Snapshot,
-    ) -> Result<(), SqlError> {
-        match snapshot {
-            Snapshot::Unused => {}
-            Snapshot::Taken => self.reads.sample = Some(self.router.sample().await),
-            Snapshot::MustMatch => {
-                self.reads.rereads.stop_locking();
-                self.reread(request, catalog).await?;
+        let leaves_snapshot = is_call
+            && match open {
+                Some(_) => reads.starts_transaction && !self.shards.uses_xa(ShardId::PRIMARY),
+                None => {
+                    reads.starts_transaction
+                        || self.programs.needs.contains(&ProgramNeed::InTransaction)
+                }
+            };
+        let (takes_locks, unchecked) =
+            (statement.may_wait(catalog), Copying::Locked { must_match_snapshot: false });
+        Ok(match self.isolation() {
+            Some("READ-UNCOMMITTED") if takes_locks => unchecked,
+            Some("READ-UNCOMMITTED") => Copying::Plain,
+            _ if open.is_none() || repeats_reads => {
+                let may_wait = takes_locks || needs.has_subquery && !is_query;
+                if leaves_snapshot || reads_latest || may_wait && !has_snapshot {
+                    let reads_snapshot =
+                        needs.reads_snapshot || is_query || is_plain_query(statement);
+                    Copying::Locked { must_match_snapshot: has_snapshot && reads_snapshot }
+                } else {
+                    Copying::SharedSnapshot
+                }
             }
-        }
-        Ok(())
+            // That level locks all reads, until the procedure commits.
+            Some("SERIALIZABLE") if leaves_snapshot => unchecked,
+            Some("SERIALIZABLE") => Copying::Plain,
+            // A function that changes nothing is checked after it has run.
+            _ if is_call || statement.has_writing_program(catalog) => unchecked,
+            _ => Copying::Plain,
+        })
     }
 
     /// Exchanges the session's connections with its second ones. False if it has none.
@@ -133,12 +114,24 @@ impl Session<'_> {
         self.second_connections = Some(second);
     }
 
-    async fn end_second_transaction(&mut self) {
-        let Some(mut second) = self.second_connections.take() else { return };
+    /// Fails if its locks may have ended earlier.
+    async fn end_second_transaction(&mut self) -> Result<(), SqlError> {
+        let Some(mut second) = self.second_connections.take() else { return Ok(()) };
         self.handle.end_statement().await;
         lock(&self.handle.activity).participant.has_second_connections = false;
+        let result = second.commit().await;
         second.close().await;
         self.forget_idle_connections();
+        result.map_err(|_| {
+            const LOST: &str =
+                "a lost connection has released the locks on the rows that the procedure read";
+            match self.shards.transaction.is_some() && self.shards.uses_xa(ShardId::PRIMARY) {
+                true => rolled_back(LOST),
+                false => {
+                    SqlError::new(code::DURING_COMMIT, format!("{LOST}; it has run to its end"))
+                }
+            }
+        })
     }
 
     fn may_have_locked(&self, tables: u64) -> bool {
@@ -149,7 +142,10 @@ impl Session<'_> {
 }
 
 impl Run<'_, '_> {
-    pub async fn on_locked_copies(&mut self, snapshot: Snapshot) -> Result<Answer, SqlError> {
+    pub async fn on_locked_copies(
+        &mut self,
+        must_match_snapshot: bool,
+    ) -> Result<Answer, SqlError> {
         let (statement, session) = (self.request.statement, &*self.session);
         let is_beside = statement.session_use().is_program
             && !session.may_have_locked(copied_bits(statement, self.catalog));
@@ -158,55 +154,80 @@ impl Run<'_, '_> {
             if is_beside {
                 self.session.start_second_transaction();
             }
-            let result = self.lock_and_run(snapshot).await;
+            let result = self.lock_and_run(must_match_snapshot).await;
             let reads = &mut self.session.reads;
-            let has_run = reads.after_copying.take().is_none();
-            (reads.rereads, reads.sample) = (Rereads::default(), None);
-            self.session.end_second_transaction().await;
+            let is_still_copying = take(&mut reads.after_copying).is_some();
+            reads.rereads = Rereads::default();
+            reads.copy_filters.clear();
+            let ended = self.session.end_second_transaction().await;
             attempts_left -= 1;
             match result {
-                Err(error) if error.code == code::DEADLOCK && !has_run && attempts_left > 0 => {}
+                Err(error)
+                    if error.code == code::DEADLOCK && is_still_copying && attempts_left > 0 => {}
                 Err(error) if error.code == OVERLAPPED => {
-                    return Err(rolled_back(match snapshot {
-                        Snapshot::MustMatch => {
-                            "a sharded table has changed since the snapshot, and the routine reads both its \
-                             snapshot and its latest rows; call it before the transaction's first read"
-                        }
-                        _ => "a sharded table that the routine reads has gained rows while it ran",
-                    }));
+                    return Err(rolled_back(if must_match_snapshot { CHANGED } else { GROWN }));
                 }
+                Ok(Answer::Done(Some(_))) => return ended.and(result),
                 result => return result,
             }
         }
     }
 
-    async fn lock_and_run(&mut self, snapshot: Snapshot) -> Result<Answer, SqlError> {
+    async fn lock_and_run(&mut self, must_match_snapshot: bool) -> Result<Answer, SqlError> {
+        self.narrow_copies().await?;
         let (statement, catalog) = (self.request.statement, self.catalog);
         let (mut shards, session) = (self.shards(), &mut *self.session);
-        if snapshot == Snapshot::MustMatch {
+        if must_match_snapshot {
             shards = session.acquire_available(catalog, &shards).await?;
             Box::pin(session.use_views(statement, catalog, &shards)).await?;
         }
         // Without gap locks, only a second reading shows whether rows have been added.
         let may_gain_rows = session.second_connections.is_none() && !session.locks_gaps();
-        session.reads.rereads =
-            Rereads::with_locks(snapshot == Snapshot::MustMatch || may_gain_rows);
-        session.reads.after_copying = Some(AfterCopying::Locked(snapshot));
+        session.reads.rereads = Rereads::with_locks(must_match_snapshot || may_gain_rows);
+        session.reads.after_copying = Some(match must_match_snapshot {
+            true => AfterCopying::CompareWithSnapshot,
+            false => AfterCopying::Nothing,
+        });
         let result = self.execute_on(&shards).await;
         let session = &mut *self.session;
-        if may_gain_rows && matches!(result, Ok(Answer::Done(Some(_)))) {
+        // The routine's own error may also come from a missing row.
+        if may_gain_rows
+            && session.reads.after_copying.is_none()
+            && session.shards.transaction.is_some()
+            && !session.shards.has_lost_branch()
+        {
             let outer = session.reads.shards.replace(shards);
             let checked = session.reread(self.request, catalog).await;
             session.reads.shards = outer;
-            checked?;
-        }
-        if let Some(sample) = session.reads.sample.take()
-            && result.is_ok()
-        {
-            session.record_early_view(sample);
-            Box::pin(session.use_views(statement, catalog, &[ShardId::PRIMARY])).await?;
+            checked.map_err(|error| match error.code {
+                OVERLAPPED => error,
+                _ => rolled_back(error.message),
+            })?;
         }
         result
+    }
+
+    /// Limits the copies, and so the locks, to the rows that the calls' arguments select.
+    async fn narrow_copies(&mut self) -> Result<(), SqlError> {
+        let (statement, catalog) = (self.request.statement, self.catalog);
+        let Session { router, shards, settings, reads, .. } = &mut *self.session;
+        let (mut calls, mut texts) = (Vec::new(), Vec::new());
+        for mut call in statement.routine_calls(catalog, self.request.parameters) {
+            let Some(text) = router.routine_reads(call.routine, catalog).await? else { continue };
+            for argument in &mut call.arguments {
+                let Argument::Variable(name) = argument else { continue };
+                let sql = [&b"SELECT CAST("[..], name, b" AS BINARY) LIMIT 1"].concat();
+                shards.acquire(catalog, ShardId::PRIMARY, &settings.variables).await?;
+                shards.join(ShardId::PRIMARY).await?;
+                let row = shards.get(ShardId::PRIMARY).query_row(sql).await?;
+                *argument = Argument::Value(row.text(0));
+            }
+            calls.push(call);
+            texts.push(text);
+        }
+        let calls = Vec::from_iter(calls.into_iter().zip(texts.iter().map(|text| &**text)));
+        reads.copy_filters = statement.copy_filters(catalog, &calls);
+        Ok(())
     }
 }
 
@@ -217,3 +238,6 @@ fn copied_bits(statement: &Statement, catalog: &Catalog) -> u64 {
 
 /// The copying can deadlock with a write. Outside a transaction it is then repeated.
 const MAX_ATTEMPTS: u32 = 10;
+const CHANGED: &str = "a sharded table has changed since the snapshot, and the routine reads both its \
+    snapshot and its latest rows; call it before the transaction's first read";
+const GROWN: &str = "a sharded table that the routine reads has gained rows while it ran";

@@ -1,15 +1,18 @@
-//! Reads the texts of a statement's programs from the server, to tell whether they may open a read view.
+//! Reads the texts of a statement's programs from the server, to tell how they read their tables.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use synod_base::lock;
 use synod_mysql_wire::{SqlError, code};
-use synod_sql::{Catalog, Kind, Program, ProgramKind, ProgramReads, ShardId, Statement};
+use synod_sql::{
+    Catalog, CopyNeeds, Kind, Program, ProgramKind, ProgramReads, RoutineReads, ShardId, Statement,
+};
 
 use crate::Router;
 
 /// By the fingerprints of the programs.
-pub(crate) type KnownReads = BTreeMap<u64, ProgramReads>;
+pub(crate) type KnownReads = BTreeMap<u64, (ProgramReads, Option<Arc<RoutineReads>>)>;
 
 impl Router {
     pub(crate) async fn program_reads(
@@ -32,7 +35,32 @@ impl Router {
         }
         let has_select = all.has_select_statement || *statement.kind() != Kind::Write;
         all.opens_view |= has_select && has_function_or_view && all.has_subquery;
+        // The router may call the functions of a write from a query of its own.
+        all.opens_view |= *statement.kind() == Kind::Write
+            && !statement.session_use().is_program
+            && statement.has_copies_beside_distributed_table(catalog);
         Ok(all)
+    }
+
+    pub(super) async fn copy_needs(
+        &self,
+        statement: &Statement,
+        catalog: &Catalog,
+    ) -> Result<CopyNeeds, SqlError> {
+        let mut routines = Vec::new();
+        for routine in statement.routines(catalog) {
+            routines.push(self.routine_reads(routine, catalog).await?);
+        }
+        Ok(statement.copy_needs(catalog, &Vec::from_iter(routines.iter().map(Option::as_deref))))
+    }
+
+    /// `None` if its text is unknown.
+    pub(super) async fn routine_reads(
+        &self,
+        routine: &Program,
+        catalog: &Catalog,
+    ) -> Result<Option<Arc<RoutineReads>>, SqlError> {
+        Ok(self.read_text(routine, catalog).await?.1)
     }
 
     async fn reads_of(
@@ -46,7 +74,15 @@ impl Router {
         if program.effects.needs.is_empty() && program.kind != ProgramKind::Procedure {
             return Ok(ProgramReads::default());
         }
-        let known = lock(&self.known_reads).get(&program.fingerprint).copied();
+        Ok(self.read_text(program, catalog).await?.0)
+    }
+
+    async fn read_text(
+        &self,
+        program: &Program,
+        catalog: &Catalog,
+    ) -> Result<(ProgramReads, Option<Arc<RoutineReads>>), SqlError> {
+        let known = lock(&self.known_reads).get(&program.fingerprint).cloned();
         if let Some(reads) = known {
             return Ok(reads);
         }
@@ -55,16 +91,19 @@ impl Router {
             Ok(rows) => rows,
             Err(error) if error.code == code::SHARD_UNAVAILABLE => return Err(error),
             // It has been dropped, or the account may only run it.
-            Err(_) => return Ok(ProgramReads::UNKNOWN),
+            Err(_) => return Ok((ProgramReads::UNKNOWN, None)),
         };
         let text = rows.first().and_then(|row| row.bytes(2));
         let reads = text.map_or(ProgramReads::UNKNOWN, |text| ProgramReads::of(text, catalog));
+        let routine = rows.first().zip(text).filter(|_| program.kind != ProgramKind::Trigger);
+        let routine = routine.and_then(|(row, text)| RoutineReads::of(text, &row.text(1), catalog));
+        let reads = (reads, routine.map(Arc::new));
         let mut known = lock(&self.known_reads);
         if known.len() >= MAX_PROGRAMS {
             known.clear();
         }
         if program.fingerprint != 0 {
-            known.insert(program.fingerprint, reads);
+            known.insert(program.fingerprint, reads.clone());
         }
         Ok(reads)
     }

@@ -1,5 +1,6 @@
 //! Chooses how a merged or gathered query gets the isolation of one statement.
 
+use std::collections::BTreeMap;
 use std::mem::replace;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -11,7 +12,6 @@ use synod_sql::{Catalog, Changes, Context, Gather, Kind, Merge, ProgramNeed, Que
 use tokio::time::{Instant, timeout};
 
 use super::binlog::Position;
-use super::early_view::Sample;
 use super::locked_copies::{AfterCopying, Copying};
 use super::overlap::not_isolated;
 use super::rereads::Rereads;
@@ -38,8 +38,8 @@ pub(crate) struct ReadState {
     pub check: Option<Box<Check>>,
     /// The check that the copies for a routine must pass before it runs.
     pub(super) after_copying: Option<AfterCopying>,
-    /// From the time between the locking of those copies and the routine.
-    pub(super) sample: Option<Arc<Sample>>,
+    /// By table, the conditions for the rows of those copies.
+    pub copy_filters: BTreeMap<String, String>,
     /// A procedure that only reads runs in the transaction that has made its copies.
     shares_snapshot: bool,
     /// The open transaction ends with the current query.
@@ -101,9 +101,10 @@ impl Session<'_> {
         catalog: &Catalog,
     ) -> Result<(), SqlError> {
         match self.reads.after_copying.take() {
-            None => Ok(()),
-            Some(AfterCopying::Locked(snapshot)) => {
-                self.after_locking(request, catalog, snapshot).await
+            None | Some(AfterCopying::Nothing) => Ok(()),
+            Some(AfterCopying::CompareWithSnapshot) => {
+                self.reads.rereads.stop_locking();
+                self.reread(request, catalog).await
             }
             Some(AfterCopying::Finish(check)) => {
                 self.reread(request, catalog).await?;
@@ -121,20 +122,24 @@ impl Run<'_, '_> {
         if session.reads.shards.is_some()
             || session.shards.has_table_locks
             || *statement.kind() == Kind::ImplicitCommit
-            || !locks
-                && !session.router.has_consistent_reads
-                && session.isolation() == Some("READ-UNCOMMITTED")
+        {
+            return self.execute().await;
+        }
+        if matches!(self.read, Read::Gather(gather) if !gather.whole_tables.is_empty()) {
+            self.copying = Box::pin(session.choose_copying(statement, self.catalog)).await?;
+        }
+        if !locks
+            && self.copying == Copying::Plain
+            && !session.router.has_consistent_reads
+            && session.isolation() == Some("READ-UNCOMMITTED")
         {
             return self.execute().await;
         }
         let needs_views = !locks && (is_alone || !session.locks_gaps());
-        if matches!(self.read, Read::Gather(gather) if !gather.whole_tables.is_empty()) {
-            self.copying = Box::pin(session.choose_copying(statement, self.catalog)).await?;
-        }
-        if let Copying::Locked(snapshot) = self.copying
+        if let Copying::Locked { must_match_snapshot } = self.copying
             && statement.session_use().is_program
         {
-            return Box::pin(self.on_locked_copies(snapshot)).await;
+            return Box::pin(self.on_locked_copies(must_match_snapshot)).await;
         }
         if needs_views
             && matches!(self.read, Read::Scatter(..))
@@ -243,8 +248,8 @@ impl Run<'_, '_> {
     }
 
     async fn in_transaction(&mut self) -> Result<Answer, SqlError> {
-        if let Copying::Locked(snapshot) = self.copying {
-            return Box::pin(self.on_locked_copies(snapshot)).await;
+        if let Copying::Locked { must_match_snapshot } = self.copying {
+            return Box::pin(self.on_locked_copies(must_match_snapshot)).await;
         }
         let (shards, session) = (self.shards(), &mut *self.session);
         let shards = session.acquire_available(self.catalog, &shards).await?;

@@ -6,7 +6,7 @@ use super::averages::Averages;
 use super::conditions::Restricted;
 use super::names::{Field, Fields, Joined, Names, columns_in};
 use super::reference::{Link, Need, Origin, Reference};
-use super::text::Edit;
+use super::text::{Edit, Text};
 use crate::limits::COLUMNS_MAX;
 use crate::route::Planner;
 use crate::route::planner::{Result, refuse};
@@ -24,6 +24,8 @@ pub struct GatherOptions {
     pub copies_all: bool,
     /// `NOW()` has one value in all steps.
     pub has_fixed_time: bool,
+    /// The conditions of [`Statement::copy_filters`].
+    pub copy_filters: BTreeMap<String, String>,
 }
 
 pub struct Analysis<'c> {
@@ -129,6 +131,8 @@ impl<'c> Analysis<'c> {
         };
         let sql = self.planner.sql;
         table.columns.extend(0..table.schema.columns.len());
+        let filter = self.options.copy_filters.get(name);
+        table.filters.extend(filter.map(|sql| Text::new(self.encode(sql))));
         let locks = |words: &[Token]| {
             matches!(
                 (&*words[0].word(sql), &*words[1].word(sql)),
