@@ -55,7 +55,8 @@ pub use parent::{MAX_LOOKUP_KEYS, Parent, ParentShards};
 pub use plan::*;
 pub use programs::{
     Access, Argument, CopyNeeds, Effects, LoggedStatement, ObjectName, Program, ProgramKind,
-    ProgramNeed, ProgramNeeds, ProgramReads, Programs, RoutineCall, RoutineReads, split_trigger,
+    ProgramNeed, ProgramNeeds, ProgramReads, Programs, RoutineCall, RoutineReads, Routines,
+    split_trigger,
 };
 pub use proposal::{
     Demand, Forecast, GROWTH, Input, MAX_SAMPLE_READS, Observed, Proposal, ProposedAction,

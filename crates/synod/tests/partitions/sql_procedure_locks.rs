@@ -29,13 +29,15 @@ const SCHEMA: &str = "CREATE TABLE accounts (id INT PRIMARY KEY, n INT)
     CREATE PROCEDURE read_in_both_ways() BEGIN \
         UPDATE total SET difference = n - (SELECT SUM(n) FROM accounts); \
         SELECT SUM(n) FROM accounts; END
+    CREATE PROCEDURE report() SELECT n - account_sum() FROM total
     CREATE FUNCTION locked_difference() RETURNS INT READS SQL DATA BEGIN DECLARE t INT; \
         SELECT n INTO t FROM total WHERE id = 1 FOR UPDATE; \
         RETURN t - (SELECT SUM(n) FROM accounts); END
     CREATE FUNCTION account_sum() RETURNS INT READS SQL DATA RETURN (SELECT SUM(n) FROM accounts)";
 
 /// The last statement of each returns the difference.
-const LOCKING_READERS: [&[&str]; 7] = [
+const LOCKING_READERS: [&[&str]; 8] = [
+    &["SET @n = (SELECT COUNT(*) FROM reports WHERE id = 0)", "CALL lock_and_read()"],
     &["CALL lock_and_read()"],
     &["CALL assign()"],
     &["CALL own_transaction()"],
@@ -105,7 +107,9 @@ fn a_routine_that_has_waited_for_a_lock_sees_the_whole_commit_of_its_holder() {
     let Some(deployment) = deploy() else { return };
     let (mut reader, mut writer) = (deployment.connect(), deployment.connect());
     for statements in LOCKING_READERS {
-        for mode in LEVELS.into_iter().flat_map(|level| STARTS.map(|start| (level, start))) {
+        let dirty = (statements == ["CALL lock_and_read()"]).then_some("READ UNCOMMITTED");
+        let levels = LEVELS.into_iter().chain(dirty);
+        for mode in levels.flat_map(|level| STARTS.map(|start| (level, start))) {
             let change = ["BEGIN", "UPDATE total SET n = n + 2", "UPDATE accounts SET n = n + 1"];
             run(&mut writer, &change).unwrap();
             let read = || in_transaction(&mut reader, mode, statements);
@@ -127,7 +131,8 @@ fn a_routine_that_has_waited_for_a_lock_sees_the_whole_commit_of_its_holder() {
 fn a_deadlock_between_a_procedure_and_a_writer_is_found_even_on_one_server() {
     let Some(deployment) = deploy() else { return };
     let (mut reader, mut writer) = (deployment.connect(), deployment.connect());
-    for id in [0, 1] {
+    for (id, level) in [(0, "REPEATABLE READ"), (1, "REPEATABLE READ"), (1, "READ UNCOMMITTED")] {
+        reader.execute(format!("SET SESSION TRANSACTION ISOLATION LEVEL {level}"));
         run(&mut writer, &["BEGIN", "UPDATE total SET n = n + 1"]).unwrap();
         let change = format!("UPDATE accounts SET n = n + 1 WHERE id = {id}");
         let read = || run(&mut reader, &["CALL own_transaction()"]);
@@ -144,12 +149,14 @@ fn locks_end_with_the_procedure_and_one_that_only_reads_takes_none() {
     let (mut reader, mut writer) = (deployment.connect(), deployment.connect());
     run(&mut writer, &["BEGIN", "UPDATE accounts SET n = n + 1"]).unwrap();
     assert_eq!(run(&mut reader, &["CALL only_read()"]).unwrap().unwrap(), "0");
+    assert_eq!(reader.number("CALL report()"), 0);
     assert_eq!(run(&mut reader, &["BEGIN", "CALL only_read()"]).unwrap().unwrap(), "0");
     writer.execute("ROLLBACK");
 
     run(&mut reader, &["BEGIN", "CALL lock_and_read()"]).unwrap();
     assert_eq!(reader.number("SELECT SUM(n) FROM accounts"), 20);
     writer.execute("UPDATE accounts SET n = n + 1");
+    assert_eq!(reader.number("CALL report()"), 0);
     // As on one server, a query then reads the snapshot, and the subquery of a write the latest rows.
     assert_eq!(reader.number("CALL lock_and_read()"), 0);
     assert_eq!(reader.number("CALL update_from_sum()"), -2);
@@ -236,6 +243,28 @@ fn a_call_locks_only_the_rows_of_its_key_and_gets_all_that_it_reads() {
         assert_eq!(client.number(sql), sum, "{sql}");
     }
     assert_eq!(client.error("CALL one(5)").code, code::LOCK_WAIT_TIMEOUT);
+    writer.execute("ROLLBACK");
+
+    client.execute("DROP PROCEDURE one");
+    client.execute(format!("CREATE PROCEDURE one(other INT, c INT) {body} customer = c; END"));
+    assert_eq!(client.number("CALL one(2, 1)"), 3);
+    client.execute(
+        "CREATE FUNCTION spent(c INT) RETURNS INT READS SQL DATA \
+         RETURN (SELECT SUM(n) FROM orders WHERE customer = c)",
+    );
+    client.execute("INSERT INTO log VALUE (spent(1)), (1 + spent(2))");
+    assert_eq!(client.number("SELECT SUM(n) FROM log"), 8);
+    let hidden = "CREATE PROCEDURE hidden() \
+        UPDATE log a JOIN log b ON a.n < @limit JOIN orders o SET o.n = 0";
+    assert!(client.error(hidden).message.contains("on one shard only"));
+
+    // Two callers that check and then insert take turns.
+    client.execute("SET innodb_lock_wait_timeout = 50");
+    assert_eq!(run(&mut writer, &["BEGIN", "CALL one(0, 1)"]).unwrap().unwrap(), "3");
+    let second = || run(client, &["BEGIN", "CALL one(0, 1)"]);
+    let insert = ["INSERT INTO orders VALUES (1, 3, 'e', 64)", "COMMIT"];
+    let sum = after_wait(&deployment, second, || _ = run(&mut writer, &insert).unwrap());
+    assert_eq!(sum.unwrap().unwrap(), "67");
 }
 
 #[test]

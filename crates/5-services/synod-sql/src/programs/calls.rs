@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::ptr;
 
-use synod_mysql_wire::Parameter;
+use synod_mysql_wire::{ColumnType, Parameter};
 
-use super::{Program, RoutineReads, Text};
+use super::{Program, Routines, Text};
 use crate::syntax::TokenKind;
 use crate::{Catalog, Statement};
 
@@ -61,7 +61,8 @@ impl Statement {
     pub fn copy_filters(
         &self,
         catalog: &Catalog,
-        calls: &[(RoutineCall<'_>, &RoutineReads)],
+        routines: &Routines<'_>,
+        calls: &[RoutineCall<'_>],
     ) -> BTreeMap<String, String> {
         let uses = self.reach(catalog).tables;
         let filter = |table: &str| {
@@ -69,8 +70,8 @@ impl Statement {
             for one in uses.iter().filter(|one| one.name == table) {
                 let (routine, schema, count) =
                     (one.by?, one.table.schema.as_ref()?, conditions.len());
-                for (call, reads) in calls.iter().filter(|(call, _)| ptr::eq(call.routine, routine))
-                {
+                let reads = routines.iter().find(|it| ptr::eq(it.0, routine))?.1.as_ref()?;
+                for call in calls.iter().filter(|call| ptr::eq(call.routine, routine)) {
                     let references = reads.uses.iter().filter(|it| it.access.is_to_rows());
                     for reference in
                         references.filter(|it| catalog.table_named(&it.name) == Some(table))
@@ -120,6 +121,11 @@ impl Text<'_> {
 fn parameter_text(parameter: &Parameter<'_>) -> Option<String> {
     let (declared, value) = (parameter.declared, parameter.value?);
     match declared.kind.fixed_size() {
+        // JavaScript's drivers send every number in this type.
+        _ if declared.kind == ColumnType::DOUBLE => {
+            let number = f64::from_le_bytes(value.try_into().ok()?);
+            (number.fract() == 0.0 && number.abs() < 1e15).then(|| number.to_string())
+        }
         Some(_) => {
             declared.kind.binary_integer(value, declared.is_unsigned).map(|it| it.to_string())
         }

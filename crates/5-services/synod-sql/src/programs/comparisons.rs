@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use super::references::Reference;
-use super::{Access, Text};
-use crate::{ColumnSchema, quote_name};
+use super::{Access, Program, Text};
+use crate::{Catalog, ColumnSchema, quote_name};
 
 /// A term of a `WHERE` clause.
 #[derive(Debug)]
@@ -52,13 +52,13 @@ impl Comparison {
 pub(super) struct Parameters {
     /// The input parameters that keep their values.
     constant: BTreeMap<String, (usize, ParameterKind)>,
-    /// All parameters and variables. They hide columns.
+    /// All parameters and variables. They hide columns, and a row variable hides a table.
     locals: BTreeSet<String>,
 }
 
 impl Parameters {
     /// The list starts at `first`, if the text has one.
-    pub fn of(text: &Text<'_>, first: usize) -> Self {
+    pub fn of(text: &Text<'_>, first: usize, catalog: &Catalog) -> Self {
         let (mut constant, mut locals) = (BTreeMap::new(), text.local_names(first));
         let items = if text.is(first, "(") { text.list_items(first + 1) } else { Vec::new() };
         for (position, at) in
@@ -71,11 +71,22 @@ impl Parameters {
         }
         let mut is_in_call = false;
         for at in first..text.tokens.len() {
-            is_in_call = !text.ends_statement(at) && (is_in_call || text.is(at, "call"));
+            // A procedure can assign its argument, and on MariaDB so can a function.
+            let starts_call = text.is(at, "call")
+                || catalog.is_mariadb()
+                    && text.is(at + 1, "(")
+                    && catalog
+                        .programs
+                        .named(text.name(at).as_bytes())
+                        .iter()
+                        .any(Program::is_routine);
+            is_in_call = !text.ends_statement(at) && (is_in_call || starts_call);
+            let is_argument =
+                is_in_call && text.is_any(at.wrapping_sub(1), "( ,") && text.is_any(at + 1, ") ,");
             if text.is(at, "cursor") && text.is(at + 1, "(") {
                 // A cursor's parameters hide the routine's.
                 constant.clear();
-            } else if text.token(at).is_name() && (is_in_call || text.may_assign(at)) {
+            } else if text.token(at).is_name() && (is_argument || text.may_assign(at)) {
                 constant.remove(&text.name(at).to_lowercase());
                 locals.extend(
                     text.is(at.wrapping_sub(1), "for").then(|| text.name(at).to_lowercase()),
@@ -102,7 +113,11 @@ impl Parameters {
             let (last, column) = (range.end - 1, text.name(range.end - 1));
             let is_own = match range.len() {
                 1 => is_alone && !self.locals.contains(&column.to_lowercase()),
-                3 => text.name(range.start) == name && text.is(range.start + 1, "."),
+                3 => {
+                    text.name(range.start) == name
+                        && text.is(range.start + 1, ".")
+                        && !self.locals.contains(&name.to_lowercase())
+                }
                 _ => false,
             };
             (is_own && text.token(last).is_name()).then_some(column)
@@ -170,7 +185,7 @@ impl Text<'_> {
     /// The operands of `AND` in the condition that starts here. It is empty if `AND` is not the outermost.
     fn conjuncts(&self, first: usize) -> Vec<Range<usize>> {
         let (mut terms, mut start, mut between_count) = (Vec::new(), first, 0);
-        for at in self.positions_at_depth(first).filter(|at| !self.is(at - 1, "@")) {
+        for at in self.positions_at_depth(first) {
             if self.ends_statement(at) || self.is_any(at, AFTER_CONDITION) {
                 terms.push(start..at);
                 return terms;
@@ -221,6 +236,8 @@ mod tests {
             ("SELECT n FROM (SELECT * FROM u LIMIT 1) u WHERE u.k = p", false),
             ("SELECT n FROM u UNION SELECT n FROM w u WHERE u.k = p", false),
             ("DECLARE k INT; SELECT n FROM u WHERE k = p", false),
+            ("FOR a IN c DO SELECT n FROM u a WHERE a.k = p; END FOR", false),
+            ("SELECT n FROM w JOIN x ON n < @limit JOIN u ON 1 WHERE u.k = p", true),
             ("SELECT n FROM u WHERE k = q", false),
             ("SELECT n FROM u WHERE k = p; SET v = 1, p = 2", false),
             ("SELECT 1, 2, 3 INTO v, @a, p; SELECT n FROM u WHERE k = p", false),

@@ -26,5 +26,5 @@ pub use program::{Access, Effects, ObjectName, Program, ProgramKind, Programs};
 pub(crate) use reach::Reach;
 pub use reads::ProgramReads;
 pub(crate) use router_tables::is_router_database;
-pub use routine_reads::{CopyNeeds, RoutineReads};
+pub use routine_reads::{CopyNeeds, RoutineReads, Routines};
 pub(crate) use text::Text;

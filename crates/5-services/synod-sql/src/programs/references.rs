@@ -107,7 +107,13 @@ impl Text<'_> {
                 let access = match level {
                     _ if self.is(at.wrapping_sub(1), "call") => Some(Access::Procedure),
                     Level { is_ddl: true, .. } => Some(Access::Write),
-                    Level { expects_table: true, list, .. } => list,
+                    // `VALUE` and `RETURNING` are not reserved, so calls can seem to be in a list of tables.
+                    Level { expects_table: true, list, .. }
+                        if !self.is(end, "(")
+                            || self.is_any(at.wrapping_sub(1), BEFORE_COLUMN_LIST) =>
+                    {
+                        list
+                    }
                     _ => self.is(end, "(").then_some(Access::Function),
                 };
                 found.extend(access.map(|access| Reference { access, name, first: at, end }));
@@ -170,6 +176,9 @@ impl Text<'_> {
     }
 }
 
+/// The words before a table that a list of columns can follow.
+const BEFORE_COLUMN_LIST: &str =
+    "into insert replace ignore low_priority high_priority delayed table references";
 pub const DYNAMIC_SQL: &str = "runs SQL that it builds from strings; if that uses no distributed table, \
     ALTER it with COMMENT 'synod:unsharded'";
 const SESSION_FUNCTIONS: &str = "last_insert_id row_count found_rows connection_id database schema \

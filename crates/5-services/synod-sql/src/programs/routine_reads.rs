@@ -3,10 +3,11 @@
 //! Under `REPEATABLE READ`, a `SELECT` statement reads the snapshot. Any other query locks the latest rows.
 
 use std::collections::BTreeSet;
+use std::ptr;
 
 use super::comparisons::{Comparison, Parameters};
 use super::definition::read;
-use super::{Access, Header, ObjectName, Program, Text};
+use super::{Access, Header, ObjectName, Program, ProgramKind, Text};
 use crate::{Catalog, Statement};
 
 /// The uses of tables and functions in one routine's own text.
@@ -29,6 +30,9 @@ pub(super) struct NameUse {
     pub comparisons: Vec<Comparison>,
 }
 
+/// Each of [`Statement::routines`] with its reads, unless its text is unknown.
+pub type Routines<'c> = Vec<(&'c Program, Option<RoutineReads>)>;
+
 /// What the routines of one statement need of the temporary copies of sharded tables.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CopyNeeds {
@@ -38,7 +42,7 @@ pub struct CopyNeeds {
     pub reads_latest: bool,
     /// Such a statement may read any table, and so wait for a lock.
     pub has_subquery: bool,
-    /// A routine's comment says that copies from the start of the statement suffice.
+    /// The comment of a routine that needs them says that copies from the statement's start suffice.
     pub accepts_old_rows: bool,
 }
 
@@ -59,30 +63,47 @@ impl Statement {
         programs
     }
 
-    /// `routines` has an entry for each of [`Self::routines`], which is `None` if its text is unknown.
-    pub fn copy_needs(&self, catalog: &Catalog, routines: &[Option<&RoutineReads>]) -> CopyNeeds {
+    /// All reads of a function count as those of the statement that calls it.
+    pub fn copy_needs(&self, catalog: &Catalog, routines: &Routines<'_>) -> CopyNeeds {
         let text = Text::of(self, catalog).ok().filter(|_| self.features.session.is_program);
         let own = text.map(|text| text.routine_reads(0, catalog));
-        let (copied, is_unknown) =
-            (self.partial_tables(catalog), routines.iter().any(Option::is_none));
+        let copied = self.partial_tables(catalog);
+        let uses_copies = |routine: &Program| {
+            catalog.reach(&routine.effects).tables.iter().any(|it| it.is_partial())
+        };
+        let is_unknown = routines.iter().any(|(_, reads)| reads.is_none());
         let mut needs = CopyNeeds {
             reads_snapshot: is_unknown,
             reads_latest: is_unknown,
             has_subquery: is_unknown,
-            accepts_old_rows: routines.iter().flatten().any(|it| it.accepts_old_rows),
+            accepts_old_rows: routines.iter().any(|(routine, reads)| {
+                reads.as_ref().is_some_and(|it| it.accepts_old_rows) && uses_copies(routine)
+            }),
         };
-        for one in routines.iter().copied().flatten().chain(&own).flat_map(|it| &it.uses) {
-            let is_copied =
-                catalog.table_named(&one.name).is_some_and(|name| copied.contains(name));
-            if one.access.is_to_rows() {
-                needs.reads_snapshot |= is_copied && one.is_selected;
-                needs.reads_latest |= is_copied && one.is_operand;
-                needs.has_subquery |= one.is_operand;
-            } else if one.is_selected {
-                // All reads of a function belong to the statement that calls it.
-                let mut functions = catalog.programs_for(one.access, &one.name);
-                needs.reads_snapshot |= functions
-                    .any(|it| catalog.reach(&it.effects).tables.iter().any(|it| it.is_partial()));
+        let known =
+            routines.iter().filter_map(|(routine, reads)| Some((*routine, reads.as_ref()?)));
+        let known = Vec::from_iter(known);
+        let is_copied = |name| catalog.table_named(name).is_some_and(|it| copied.contains(it));
+        let all = known.iter().map(|it| it.1).chain(&own);
+        for one in all.flat_map(|it| &it.uses).filter(|it| it.is_selected) {
+            needs.reads_snapshot |= match one.access.is_to_rows() {
+                true => is_copied(&one.name),
+                false => catalog.programs_for(one.access, &one.name).any(uses_copies),
+            };
+        }
+        // These texts may run outside of a `SELECT` statement. So may the functions in their operands.
+        let is_outside = |it: &Program| own.is_none() || it.kind == ProgramKind::Procedure;
+        let (outside, mut inside): (Vec<_>, Vec<_>) =
+            known.into_iter().partition(|it| is_outside(it.0));
+        let mut pending = Vec::from_iter(outside.into_iter().map(|it| it.1).chain(&own));
+        while let Some(reads) = pending.pop() {
+            for one in reads.uses.iter().filter(|it| it.is_operand) {
+                needs.has_subquery |= one.access.is_to_rows();
+                needs.reads_latest |= one.access.is_to_rows() && is_copied(&one.name);
+                for called in catalog.programs_for(one.access, &one.name) {
+                    pending
+                        .extend(inside.extract_if(.., |it| ptr::eq(it.0, called)).map(|it| it.1));
+                }
             }
         }
         needs
@@ -101,7 +122,7 @@ impl Text<'_> {
     /// Of the tokens from `first` on, which begin with a routine's parameters or are a client's statement.
     fn routine_reads(&self, first: usize, catalog: &Catalog) -> RoutineReads {
         let (selected, doubtful) = self.select_statements(first);
-        let parameters = Parameters::of(self, first);
+        let parameters = Parameters::of(self, first, catalog);
         let uses = self.references(first, catalog.database()).into_iter().map(|one| NameUse {
             is_selected: selected.contains(&one.first) || doubtful.contains(&one.first),
             is_operand: !selected.contains(&one.first),
@@ -133,7 +154,7 @@ impl Text<'_> {
                 depth += 1;
             } else if self.is(at, ")") {
                 depth -= 1;
-            } else if depth == 0 && !self.is(before, "@") {
+            } else if depth == 0 {
                 is_write |= self.is_verb(at, "insert replace update delete create");
                 is_select = !is_write && (is_select || self.is_any(at, "select with table"));
             }

@@ -72,7 +72,7 @@ impl Span {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TokenKind {
     Word,
-    /// An identifier that cannot be a keyword: it is quoted, or follows a dot.
+    /// An identifier that cannot be a keyword: it is quoted, or follows a dot or `@`.
     Name,
     Number,
     Text,
@@ -201,6 +201,11 @@ impl Lexer<'_> {
             }
             [first, ..]
                 if is_letter(first) && adjacent.is_some_and(|dot| dot.is(self.sql, ".")) =>
+            {
+                (TokenKind::Name, self.count(start, is_letter))
+            }
+            [b'a'..=b'z' | b'A'..=b'Z', ..]
+                if adjacent.is_some_and(|sign| sign.is(self.sql, "@")) =>
             {
                 (TokenKind::Name, self.count(start, is_letter))
             }

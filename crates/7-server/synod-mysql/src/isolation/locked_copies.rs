@@ -2,16 +2,17 @@
 //!
 //! Their temporary copies are made before the routine starts. A routine that waits for a lock, or that sees
 //! newer rows of other tables, would otherwise find the copies without a commit that it has seen elsewhere.
-//! Shared locks make the copies current until the routine ends.
+//! Locks make the copies current until the routine ends.
 //!
-//! A procedure may commit, which would release such locks. So second connections hold them, unless they
-//! would wait for the session's own transaction. A procedure cannot end a transaction that has such locks.
+//! A procedure may commit, which would release such locks. So second connections hold them, except in a
+//! transaction that it cannot end, and that has or needs such locks itself.
 
+use std::collections::BTreeMap;
 use std::mem::{swap, take};
 
 use synod_base::lock;
 use synod_mysql_wire::{SqlError, code};
-use synod_sql::{Argument, Catalog, Changes, Kind, ProgramNeed, ShardId, Statement};
+use synod_sql::{Argument, Catalog, Changes, CopyNeeds, Kind, ProgramNeed, ShardId, Statement};
 
 use super::reads::{Answer, Run};
 use super::rereads::Rereads;
@@ -28,7 +29,7 @@ pub(super) enum Copying {
     Plain,
     /// They are read from a snapshot, from which the routine must also read its other tables.
     SharedSnapshot,
-    /// They are read with shared locks. If the routine reads both an earlier snapshot and the latest rows,
+    /// They are read with locks. If the routine reads both an earlier snapshot and the latest rows,
     /// one copy serves only if these are equal.
     Locked { must_match_snapshot: bool },
 }
@@ -45,18 +46,18 @@ impl Session<'_> {
         &mut self,
         statement: &Statement,
         catalog: &Catalog,
+        needs: CopyNeeds,
     ) -> Result<Copying, SqlError> {
         // `SKIP LOCKED` must not wait, and gives no consistent view on one server either.
         if copied_bits(statement, catalog) == 0 || statement.skips_locked() {
             return Ok(Copying::Plain);
         }
-        let needs = self.router.copy_needs(statement, catalog).await?;
         let reads = self.router.program_reads(statement, catalog).await?;
         let (open, is_call) =
             (self.shards.transaction.as_ref(), statement.session_use().is_program);
         let repeats_reads = self.isolation() == Some(REPEATABLE_READ);
-        let has_snapshot =
-            is_plain_query(statement) || open.is_some_and(|it| it.views.may_be_open());
+        let has_snapshot = is_plain_query(statement) || open.is_some_and(|it| it.views.are_open());
+        let may_have_snapshot = has_snapshot || open.is_some_and(|it| it.views.may_be_open());
         // The router computes the values of a write with a query of its own.
         let is_query = *statement.kind() == Kind::Read && self.writes.unit_depth == 0;
         let reads_latest = needs.reads_latest && !is_query;
@@ -82,9 +83,8 @@ impl Session<'_> {
             _ if open.is_none() || repeats_reads => {
                 let may_wait = takes_locks || needs.has_subquery && !is_query;
                 if leaves_snapshot || reads_latest || may_wait && !has_snapshot {
-                    let reads_snapshot =
-                        needs.reads_snapshot || is_query || is_plain_query(statement);
-                    Copying::Locked { must_match_snapshot: has_snapshot && reads_snapshot }
+                    let reads_snapshot = needs.reads_snapshot || is_query;
+                    Copying::Locked { must_match_snapshot: may_have_snapshot && reads_snapshot }
                 } else {
                     Copying::SharedSnapshot
                 }
@@ -146,15 +146,34 @@ impl Run<'_, '_> {
         &mut self,
         must_match_snapshot: bool,
     ) -> Result<Answer, SqlError> {
-        let (statement, session) = (self.request.statement, &*self.session);
-        let is_beside = statement.session_use().is_program
-            && !session.may_have_locked(copied_bits(statement, self.catalog));
+        let filters = self.copy_filters().await?;
+        let (statement, catalog, session) =
+            (self.request.statement, self.catalog, &mut *self.session);
+        let (tables, is_call) =
+            (copied_bits(statement, catalog), statement.session_use().is_program);
+        let cannot_end =
+            session.shards.transaction.is_some() && session.shards.uses_xa(ShardId::PRIMARY);
+        // Callers of one key then queue for its rows. With shared locks, the first's write would deadlock.
+        let is_exclusive = is_call
+            && cannot_end
+            && statement.may_wait(catalog)
+            && filters.len() == statement.partial_tables(catalog).len();
+        // One server keeps the locks of a subquery until the transaction ends.
+        let has_own_locks = cannot_end
+            && session.locks_gaps()
+            && statement.copy_needs(catalog, &self.routines).reads_latest;
+        let is_beside =
+            is_call && !is_exclusive && !has_own_locks && !session.may_have_locked(tables);
+        if is_exclusive {
+            session.shards.begin().locked_tables |= tables;
+        }
         let mut attempts_left = if session.shards.transaction.is_none() { MAX_ATTEMPTS } else { 1 };
         loop {
             if is_beside {
                 self.session.start_second_transaction();
             }
-            let result = self.lock_and_run(must_match_snapshot).await;
+            self.session.reads.copy_filters = filters.clone();
+            let result = self.lock_and_run(is_exclusive, must_match_snapshot).await;
             let reads = &mut self.session.reads;
             let is_still_copying = take(&mut reads.after_copying).is_some();
             reads.rereads = Rereads::default();
@@ -173,8 +192,11 @@ impl Run<'_, '_> {
         }
     }
 
-    async fn lock_and_run(&mut self, must_match_snapshot: bool) -> Result<Answer, SqlError> {
-        self.narrow_copies().await?;
+    async fn lock_and_run(
+        &mut self,
+        is_exclusive: bool,
+        must_match_snapshot: bool,
+    ) -> Result<Answer, SqlError> {
         let (statement, catalog) = (self.request.statement, self.catalog);
         let (mut shards, session) = (self.shards(), &mut *self.session);
         if must_match_snapshot {
@@ -183,7 +205,8 @@ impl Run<'_, '_> {
         }
         // Without gap locks, only a second reading shows whether rows have been added.
         let may_gain_rows = session.second_connections.is_none() && !session.locks_gaps();
-        session.reads.rereads = Rereads::with_locks(must_match_snapshot || may_gain_rows);
+        session.reads.rereads =
+            Rereads::with_locks(is_exclusive, must_match_snapshot || may_gain_rows);
         session.reads.after_copying = Some(match must_match_snapshot {
             true => AfterCopying::CompareWithSnapshot,
             false => AfterCopying::Nothing,
@@ -207,27 +230,20 @@ impl Run<'_, '_> {
         result
     }
 
-    /// Limits the copies, and so the locks, to the rows that the calls' arguments select.
-    async fn narrow_copies(&mut self) -> Result<(), SqlError> {
+    /// By table, the conditions for the rows that the calls' arguments select.
+    async fn copy_filters(&mut self) -> Result<BTreeMap<String, String>, SqlError> {
         let (statement, catalog) = (self.request.statement, self.catalog);
-        let Session { router, shards, settings, reads, .. } = &mut *self.session;
-        let (mut calls, mut texts) = (Vec::new(), Vec::new());
-        for mut call in statement.routine_calls(catalog, self.request.parameters) {
-            let Some(text) = router.routine_reads(call.routine, catalog).await? else { continue };
-            for argument in &mut call.arguments {
-                let Argument::Variable(name) = argument else { continue };
-                let sql = [&b"SELECT CAST("[..], name, b" AS BINARY) LIMIT 1"].concat();
-                shards.acquire(catalog, ShardId::PRIMARY, &settings.variables).await?;
-                shards.join(ShardId::PRIMARY).await?;
-                let row = shards.get(ShardId::PRIMARY).query_row(sql).await?;
-                *argument = Argument::Value(row.text(0));
-            }
-            calls.push(call);
-            texts.push(text);
+        let Session { shards, settings, .. } = &mut *self.session;
+        let mut calls = statement.routine_calls(catalog, self.request.parameters);
+        for argument in calls.iter_mut().flat_map(|call| &mut call.arguments) {
+            let Argument::Variable(name) = argument else { continue };
+            let sql = [&b"SELECT CAST("[..], name, b" AS BINARY) LIMIT 1"].concat();
+            shards.acquire(catalog, ShardId::PRIMARY, &settings.variables).await?;
+            shards.join(ShardId::PRIMARY).await?;
+            let row = shards.get(ShardId::PRIMARY).query_row(sql).await?;
+            *argument = Argument::Value(row.text(0));
         }
-        let calls = Vec::from_iter(calls.into_iter().zip(texts.iter().map(|text| &**text)));
-        reads.copy_filters = statement.copy_filters(catalog, &calls);
-        Ok(())
+        Ok(statement.copy_filters(catalog, &self.routines, &calls))
     }
 }
 

@@ -1,18 +1,18 @@
 //! Reads the texts of a statement's programs from the server, to tell how they read their tables.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use synod_base::lock;
+use synod_mysql_shards::Row;
 use synod_mysql_wire::{SqlError, code};
 use synod_sql::{
-    Catalog, CopyNeeds, Kind, Program, ProgramKind, ProgramReads, RoutineReads, ShardId, Statement,
+    Catalog, Kind, Program, ProgramKind, ProgramReads, RoutineReads, Routines, ShardId, Statement,
 };
 
 use crate::Router;
 
 /// By the fingerprints of the programs.
-pub(crate) type KnownReads = BTreeMap<u64, (ProgramReads, Option<Arc<RoutineReads>>)>;
+pub(crate) type KnownReads = BTreeMap<u64, ProgramReads>;
 
 impl Router {
     pub(crate) async fn program_reads(
@@ -42,25 +42,29 @@ impl Router {
         Ok(all)
     }
 
-    pub(super) async fn copy_needs(
+    /// The result is not kept, because a fingerprint does not cover a routine's parameters.
+    pub(super) async fn read_routines<'c>(
         &self,
         statement: &Statement,
-        catalog: &Catalog,
-    ) -> Result<CopyNeeds, SqlError> {
+        catalog: &'c Catalog,
+    ) -> Result<Routines<'c>, SqlError> {
         let mut routines = Vec::new();
         for routine in statement.routines(catalog) {
-            routines.push(self.routine_reads(routine, catalog).await?);
+            let shown = self.show_create(routine).await?;
+            let reads =
+                shown.and_then(|row| RoutineReads::of(row.bytes(2)?, &row.text(1), catalog));
+            routines.push((routine, reads));
         }
-        Ok(statement.copy_needs(catalog, &Vec::from_iter(routines.iter().map(Option::as_deref))))
+        Ok(routines)
     }
 
-    /// `None` if its text is unknown.
-    pub(super) async fn routine_reads(
-        &self,
-        routine: &Program,
-        catalog: &Catalog,
-    ) -> Result<Option<Arc<RoutineReads>>, SqlError> {
-        Ok(self.read_text(routine, catalog).await?.1)
+    /// `None` if it has been dropped, or the account may only run it.
+    async fn show_create(&self, program: &Program) -> Result<Option<Row>, SqlError> {
+        let show = format!("SHOW CREATE {} {}", program.kind.keyword(), program.name);
+        match Box::pin(self.cluster.query(ShardId::PRIMARY, &show)).await {
+            Err(error) if error.code == code::SHARD_UNAVAILABLE => Err(error),
+            rows => Ok(rows.ok().and_then(|rows| rows.into_iter().next())),
+        }
     }
 
     async fn reads_of(
@@ -74,36 +78,21 @@ impl Router {
         if program.effects.needs.is_empty() && program.kind != ProgramKind::Procedure {
             return Ok(ProgramReads::default());
         }
-        Ok(self.read_text(program, catalog).await?.0)
-    }
-
-    async fn read_text(
-        &self,
-        program: &Program,
-        catalog: &Catalog,
-    ) -> Result<(ProgramReads, Option<Arc<RoutineReads>>), SqlError> {
-        let known = lock(&self.known_reads).get(&program.fingerprint).cloned();
+        let known = lock(&self.known_reads).get(&program.fingerprint).copied();
         if let Some(reads) = known {
             return Ok(reads);
         }
-        let show = format!("SHOW CREATE {} {}", program.kind.keyword(), program.name);
-        let rows = match Box::pin(self.cluster.query(ShardId::PRIMARY, &show)).await {
-            Ok(rows) => rows,
-            Err(error) if error.code == code::SHARD_UNAVAILABLE => return Err(error),
-            // It has been dropped, or the account may only run it.
-            Err(_) => return Ok((ProgramReads::UNKNOWN, None)),
+        let Some(shown) = self.show_create(program).await? else {
+            return Ok(ProgramReads::UNKNOWN);
         };
-        let text = rows.first().and_then(|row| row.bytes(2));
+        let text = shown.bytes(2);
         let reads = text.map_or(ProgramReads::UNKNOWN, |text| ProgramReads::of(text, catalog));
-        let routine = rows.first().zip(text).filter(|_| program.kind != ProgramKind::Trigger);
-        let routine = routine.and_then(|(row, text)| RoutineReads::of(text, &row.text(1), catalog));
-        let reads = (reads, routine.map(Arc::new));
         let mut known = lock(&self.known_reads);
         if known.len() >= MAX_PROGRAMS {
             known.clear();
         }
         if program.fingerprint != 0 {
-            known.insert(program.fingerprint, reads.clone());
+            known.insert(program.fingerprint, reads);
         }
         Ok(reads)
     }

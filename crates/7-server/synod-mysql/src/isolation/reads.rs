@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use synod_mysql_wire::{SqlError, code};
-use synod_sql::{Catalog, Changes, Context, Gather, Kind, Merge, ProgramNeed, Query, ShardId};
+use synod_sql::{
+    Catalog, Changes, Context, Gather, Kind, Merge, ProgramNeed, Query, Routines, ShardId,
+};
 use tokio::time::{Instant, timeout};
 
 use super::binlog::Position;
@@ -62,6 +64,8 @@ pub(super) struct Run<'s, 'a> {
     read: Read<'s>,
     tables: u64,
     copying: Copying,
+    /// It is empty unless routines need copies of sharded tables.
+    pub routines: Routines<'s>,
 }
 
 impl Session<'_> {
@@ -75,8 +79,9 @@ impl Session<'_> {
         Box::pin(async move {
             let (catalog, tables) =
                 (context.catalog, request.statement.table_bits(context.catalog));
-            let copying = Copying::Plain;
-            let mut run = Run { session: self, request, context, catalog, read, tables, copying };
+            let (copying, routines) = (Copying::Plain, Vec::new());
+            let mut run =
+                Run { session: self, request, context, catalog, read, tables, copying, routines };
             match run.choose().await? {
                 Answer::Done(outcome) => Ok(outcome),
                 Answer::MustGather(gather) => {
@@ -126,7 +131,9 @@ impl Run<'_, '_> {
             return self.execute().await;
         }
         if matches!(self.read, Read::Gather(gather) if !gather.whole_tables.is_empty()) {
-            self.copying = Box::pin(session.choose_copying(statement, self.catalog)).await?;
+            self.routines = Box::pin(session.router.read_routines(statement, self.catalog)).await?;
+            let needs = statement.copy_needs(self.catalog, &self.routines);
+            self.copying = Box::pin(session.choose_copying(statement, self.catalog, needs)).await?;
         }
         if !locks
             && self.copying == Copying::Plain

@@ -192,9 +192,9 @@ impl Session<'_> {
     }
 }
 
-/// Whether its own text reads a table without locks.
+/// Whether its own text reads a table without locks. The subqueries of `SET` take locks.
 pub(super) fn is_plain_query(statement: &Statement) -> bool {
-    matches!(statement.kind(), Kind::Read | Kind::Set(_)) && statement.has_own_plain_read()
+    *statement.kind() == Kind::Read && statement.has_own_plain_read()
 }
 
 pub(super) fn may_wait_before_view(statement: &Statement, catalog: &Catalog) -> bool {

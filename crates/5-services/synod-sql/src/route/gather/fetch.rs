@@ -34,10 +34,11 @@ impl Fetch {
 
     /// The same with a locking clause, which it must not have yet.
     #[must_use]
-    pub fn with_shared_locks(&self) -> Self {
+    pub fn with_locks(&self, are_exclusive: bool) -> Self {
         let mut locking = self.clone();
         let (sql, end) = (&mut locking.text.sql, self.text.sql.len() - self.outer_bytes);
-        sql.splice(end..end, *b" LOCK IN SHARE MODE");
+        let clause = if are_exclusive { " FOR UPDATE" } else { " LOCK IN SHARE MODE" };
+        sql.splice(end..end, clause.bytes());
         locking
     }
 
