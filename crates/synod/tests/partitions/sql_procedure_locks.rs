@@ -161,6 +161,15 @@ fn locks_end_with_the_procedure_and_one_that_only_reads_takes_none() {
     assert_eq!(reader.number("CALL lock_and_read()"), 0);
     assert_eq!(reader.number("CALL update_from_sum()"), -2);
     assert_eq!(reader.number("CALL assign()"), -2);
+    writer.execute("CREATE VIEW sums AS SELECT account_sum() AS n FROM total");
+    writer.execute("CREATE PROCEDURE through_view() SET @n = (SELECT n FROM sums)");
+    for sql in ["CALL through_view()", "DO @n := (SELECT SUM(n) FROM accounts)"] {
+        assert_eq!(
+            run(&mut reader, &["SET @n = 0", sql, "SELECT @n"]).unwrap().unwrap(),
+            "22",
+            "{sql}"
+        );
+    }
     let error = reader.error("CALL read_in_both_ways()");
     assert!(error.code == code::DEADLOCK && error.message.contains("first read"), "{error}");
     let again = ["BEGIN", "SELECT * FROM accounts", "CALL read_in_both_ways()"];
@@ -258,13 +267,28 @@ fn a_call_locks_only_the_rows_of_its_key_and_gets_all_that_it_reads() {
         UPDATE log a JOIN log b ON a.n < @limit JOIN orders o SET o.n = 0";
     assert!(client.error(hidden).message.contains("on one shard only"));
 
-    // Two callers that check and then insert take turns.
-    client.execute("SET innodb_lock_wait_timeout = 50");
-    assert_eq!(run(&mut writer, &["BEGIN", "CALL one(0, 1)"]).unwrap().unwrap(), "3");
-    let second = || run(client, &["BEGIN", "CALL one(0, 1)"]);
-    let insert = ["INSERT INTO orders VALUES (1, 3, 'e', 64)", "COMMIT"];
-    let sum = after_wait(&deployment, second, || _ = run(&mut writer, &insert).unwrap());
-    assert_eq!(sum.unwrap().unwrap(), "67");
+    // The first orders of two customers go into the same gap of the index.
+    client.execute("DELETE FROM log");
+    run(&mut writer, &["BEGIN", "CALL one(0, 11)"]).unwrap();
+    run(client, &["BEGIN", "CALL one(0, 13)", "INSERT INTO orders VALUES (13, 1, 'e', 1)"])
+        .unwrap();
+    writer.execute("INSERT INTO orders VALUES (11, 1, 'e', 1)");
+}
+
+#[test]
+fn the_subquery_of_an_assignment_locks_the_latest_row_on_any_shard() {
+    let Some(deployment) = deploy() else { return };
+    let (mut reader, mut writer) = (deployment.connect(), deployment.connect());
+    writer.execute("SET innodb_lock_wait_timeout = 1");
+    for id in [0, 1] {
+        let change = format!("UPDATE accounts SET n = n + 1 WHERE id = {id}");
+        run(&mut reader, &["BEGIN", "SELECT * FROM accounts"]).unwrap();
+        writer.execute(&change);
+        reader.execute(format!("SET @n = (SELECT n FROM accounts WHERE id = {id})"));
+        assert_eq!(reader.number("SELECT @n"), 11, "{id}");
+        assert_eq!(writer.error(&change).code, code::LOCK_WAIT_TIMEOUT, "{id}");
+        reader.execute("ROLLBACK");
+    }
 }
 
 #[test]

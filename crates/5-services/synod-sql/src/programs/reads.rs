@@ -6,8 +6,8 @@
 use std::ops::BitOr;
 
 use super::Text;
-use crate::Catalog;
 use crate::syntax::{Token, TokenKind};
+use crate::{Catalog, Kind, Statement};
 
 /// What some SQL may contain.
 #[derive(Clone, Copy, Default)]
@@ -90,6 +90,15 @@ impl ProgramReads {
             has_select_statement,
             has_subquery: has_source || deletes_by_join,
         }
+    }
+}
+
+impl Statement {
+    /// Whether it is a `SET` or `DO` with a subquery that has no locking clause, and yet takes shared locks.
+    pub fn has_implicit_locks(&self, catalog: &Catalog) -> bool {
+        self.has_own_plain_read()
+            && (matches!(self.kind, Kind::Set(_))
+                || Text::of(self, catalog).is_ok_and(|text| text.is(0, "do")))
     }
 }
 

@@ -3,6 +3,7 @@
 //! Under `REPEATABLE READ`, a `SELECT` statement reads the snapshot. Any other query locks the latest rows.
 
 use std::collections::BTreeSet;
+use std::mem::take;
 use std::ptr;
 
 use super::comparisons::{Comparison, Parameters};
@@ -86,10 +87,8 @@ impl Statement {
         let is_copied = |name| catalog.table_named(name).is_some_and(|it| copied.contains(it));
         let all = known.iter().map(|it| it.1).chain(&own);
         for one in all.flat_map(|it| &it.uses).filter(|it| it.is_selected) {
-            needs.reads_snapshot |= match one.access.is_to_rows() {
-                true => is_copied(&one.name),
-                false => catalog.programs_for(one.access, &one.name).any(uses_copies),
-            };
+            needs.reads_snapshot |= one.access.is_to_rows() && is_copied(&one.name)
+                || catalog.programs_for(one.access, &one.name).any(uses_copies);
         }
         // These texts may run outside of a `SELECT` statement. So may the functions in their operands.
         let is_outside = |it: &Program| own.is_none() || it.kind == ProgramKind::Procedure;
@@ -100,7 +99,10 @@ impl Statement {
             for one in reads.uses.iter().filter(|it| it.is_operand) {
                 needs.has_subquery |= one.access.is_to_rows();
                 needs.reads_latest |= one.access.is_to_rows() && is_copied(&one.name);
-                for called in catalog.programs_for(one.access, &one.name) {
+                let direct = Vec::from_iter(catalog.programs_for(one.access, &one.name));
+                let others = direct.iter().filter(|it| !it.is_routine());
+                let indirect = others.flat_map(|it| catalog.reach(&it.effects).programs);
+                for called in indirect.chain(direct.iter().copied()) {
                     pending
                         .extend(inside.extract_if(.., |it| ptr::eq(it.0, called)).map(|it| it.1));
                 }
@@ -140,25 +142,33 @@ impl Text<'_> {
     /// The positions within `SELECT` statements, and those within parentheses that may be such a statement.
     fn select_statements(&self, first: usize) -> (BTreeSet<usize>, BTreeSet<usize>) {
         let (mut selected, mut doubtful) = (BTreeSet::new(), BTreeSet::new());
-        let (mut depth, mut is_select, mut is_write, mut may_be_select) = (0, false, false, false);
+        let (mut start, mut depth, mut may_be_select) = (first, 0, false);
+        let (mut is_select, mut is_write, mut is_cursor) = (false, false, false);
         for at in first..self.tokens.len() {
             let before = at.wrapping_sub(1);
             if self.ends_statement(at) {
-                (depth, is_select, is_write) = (0, false, false);
+                (start, depth, is_select, is_write) = (at, 0, false, false);
             } else if self.is(at, "(") {
                 if depth == 0 {
+                    // MariaDB's `FOR row IN (SELECT ...)` is a cursor.
+                    is_cursor = self.is(before, "in") && self.is(at.wrapping_sub(3), "for");
                     may_be_select = self.ends_statement(before)
-                        || self.is_any(before, "begin atomic then else do loop repeat for ) data")
-                        || self.is(before, "in") && self.is(at.wrapping_sub(3), "for");
+                        || self.is_any(before, "begin atomic then else do loop repeat for ) data");
                 }
                 depth += 1;
             } else if self.is(at, ")") {
                 depth -= 1;
-            } else if depth == 0 {
-                is_write |= self.is_verb(at, "insert replace update delete create");
-                is_select = !is_write && (is_select || self.is_any(at, "select with table"));
+            } else if depth == 0 && self.is_verb(at, "insert replace update delete create") {
+                // A write may begin with `WITH`.
+                if take(&mut is_select) {
+                    selected.retain(|earlier| *earlier < start);
+                }
+                is_write = true;
+            } else if depth == 0 && !is_write && !is_select && self.is_any(at, "select with table")
+            {
+                (start, is_select) = (at, true);
             }
-            if is_select {
+            if is_select || depth > 0 && is_cursor {
                 selected.insert(at);
             } else if depth > 0 && may_be_select && !is_write {
                 doubtful.insert(at);
@@ -186,7 +196,8 @@ mod tests {
             ("DECLARE v INT DEFAULT COALESCE((SELECT n FROM u), 0)", (false, true)),
             ("IF v AND NOT (SELECT n FROM u) THEN SELECT 1; END IF", (false, true)),
             ("SET v = CASE WHEN v THEN (SELECT n FROM u) END", (true, true)),
-            ("FOR r IN (SELECT n FROM u) DO DO 1; END FOR", (true, true)),
+            ("FOR r IN (SELECT n FROM u) DO DO 1; END FOR", (true, false)),
+            ("WITH x AS (SELECT n FROM u) UPDATE w SET n = (SELECT n FROM x)", (false, true)),
         ] {
             let sql = format!("CREATE PROCEDURE p() BEGIN {body}; END");
             let reads = RoutineReads::of(sql.as_bytes(), "", &Catalog::default()).unwrap();

@@ -60,7 +60,9 @@ impl Session<'_> {
         let may_have_snapshot = has_snapshot || open.is_some_and(|it| it.views.may_be_open());
         // The router computes the values of a write with a query of its own.
         let is_query = *statement.kind() == Kind::Read && self.writes.unit_depth == 0;
-        let reads_latest = needs.reads_latest && !is_query;
+        let has_implicit_locks = statement.has_implicit_locks(catalog);
+        let is_query = is_query && !has_implicit_locks;
+        let reads_latest = needs.reads_latest && !is_query || has_implicit_locks;
         if needs.accepts_old_rows
             || !statement.sees_more_than_copies(catalog)
                 && !(reads_latest && repeats_reads && open.is_some())
@@ -147,33 +149,23 @@ impl Run<'_, '_> {
         must_match_snapshot: bool,
     ) -> Result<Answer, SqlError> {
         let filters = self.copy_filters().await?;
-        let (statement, catalog, session) =
-            (self.request.statement, self.catalog, &mut *self.session);
+        let (statement, catalog, session) = (self.request.statement, self.catalog, &*self.session);
         let (tables, is_call) =
             (copied_bits(statement, catalog), statement.session_use().is_program);
         let cannot_end =
             session.shards.transaction.is_some() && session.shards.uses_xa(ShardId::PRIMARY);
-        // Callers of one key then queue for its rows. With shared locks, the first's write would deadlock.
-        let is_exclusive = is_call
-            && cannot_end
-            && statement.may_wait(catalog)
-            && filters.len() == statement.partial_tables(catalog).len();
         // One server keeps the locks of a subquery until the transaction ends.
         let has_own_locks = cannot_end
             && session.locks_gaps()
             && statement.copy_needs(catalog, &self.routines).reads_latest;
-        let is_beside =
-            is_call && !is_exclusive && !has_own_locks && !session.may_have_locked(tables);
-        if is_exclusive {
-            session.shards.begin().locked_tables |= tables;
-        }
+        let is_beside = is_call && !has_own_locks && !session.may_have_locked(tables);
         let mut attempts_left = if session.shards.transaction.is_none() { MAX_ATTEMPTS } else { 1 };
         loop {
             if is_beside {
                 self.session.start_second_transaction();
             }
             self.session.reads.copy_filters = filters.clone();
-            let result = self.lock_and_run(is_exclusive, must_match_snapshot).await;
+            let result = self.lock_and_run(must_match_snapshot).await;
             let reads = &mut self.session.reads;
             let is_still_copying = take(&mut reads.after_copying).is_some();
             reads.rereads = Rereads::default();
@@ -192,11 +184,7 @@ impl Run<'_, '_> {
         }
     }
 
-    async fn lock_and_run(
-        &mut self,
-        is_exclusive: bool,
-        must_match_snapshot: bool,
-    ) -> Result<Answer, SqlError> {
+    async fn lock_and_run(&mut self, must_match_snapshot: bool) -> Result<Answer, SqlError> {
         let (statement, catalog) = (self.request.statement, self.catalog);
         let (mut shards, session) = (self.shards(), &mut *self.session);
         if must_match_snapshot {
@@ -205,8 +193,7 @@ impl Run<'_, '_> {
         }
         // Without gap locks, only a second reading shows whether rows have been added.
         let may_gain_rows = session.second_connections.is_none() && !session.locks_gaps();
-        session.reads.rereads =
-            Rereads::with_locks(is_exclusive, must_match_snapshot || may_gain_rows);
+        session.reads.rereads = Rereads::with_locks(must_match_snapshot || may_gain_rows);
         session.reads.after_copying = Some(match must_match_snapshot {
             true => AfterCopying::CompareWithSnapshot,
             false => AfterCopying::Nothing,

@@ -269,7 +269,17 @@ impl Run<'_, '_> {
         {
             Box::pin(session.use_views(self.request.statement, self.catalog, &shards)).await?;
         }
-        self.execute_on(&shards).await
+        // Without a transaction or another wait, a snapshot gives the same result as locks.
+        let statement = self.request.statement;
+        if self.routines.is_empty()
+            && statement.has_implicit_locks(self.catalog)
+            && (!session.reads.has_own_transaction || statement.may_wait(self.catalog))
+        {
+            session.reads.rereads = Rereads::with_locks(false);
+        }
+        let result = self.execute_on(&shards).await;
+        self.session.reads.rereads = Rereads::default();
+        result
     }
 
     /// Without views and gap locks, the result is held back until it is known to be valid.

@@ -21,23 +21,17 @@ pub(super) struct Rereads {
     /// The steps so far, each with the digest of its rows. `None` unless they must be checked.
     steps: Option<Vec<(Fetch, u64)>>,
     takes_locks: bool,
-    locks_at_any_level: bool,
-    are_locks_exclusive: bool,
+    /// The locks also apply to volatile steps, and under `READ UNCOMMITTED`.
+    locks_every_step: bool,
     /// From before the first step.
     positions: Vec<Position>,
 }
 
 impl Rereads {
-    /// Makes the steps take locks. With `is_checked`, they are recorded for a second reading.
-    pub(super) fn with_locks(are_locks_exclusive: bool, is_checked: bool) -> Self {
+    /// Makes the steps take shared locks. With `is_checked`, they are recorded for a second reading.
+    pub(super) fn with_locks(is_checked: bool) -> Self {
         let steps = is_checked.then(Vec::new);
-        Rereads {
-            steps,
-            takes_locks: true,
-            locks_at_any_level: true,
-            are_locks_exclusive,
-            positions: Vec::new(),
-        }
+        Rereads { steps, takes_locks: true, locks_every_step: true, positions: Vec::new() }
     }
 
     pub(super) fn stop_locking(&mut self) {
@@ -77,11 +71,11 @@ impl Session<'_> {
         max_bytes: u64,
     ) -> Result<Captured, SqlError> {
         let mut statement = fetch.parse(catalog)?;
-        let is_checked = statement.is_plain_fetch()
-            && (self.reads.rereads.locks_at_any_level
-                || self.isolation() != Some("READ-UNCOMMITTED"));
-        if is_checked && self.reads.rereads.takes_locks {
-            statement = fetch.with_locks(self.reads.rereads.are_locks_exclusive).parse(catalog)?;
+        let is_checked = statement.is_plain_fetch() && self.isolation() != Some("READ-UNCOMMITTED");
+        let Rereads { takes_locks, locks_every_step, .. } = self.reads.rereads;
+        let is_checked = is_checked || locks_every_step && statement.is_unlocked_fetch();
+        if is_checked && takes_locks {
+            statement = fetch.with_shared_locks().parse(catalog)?;
         }
         let parameters =
             Vec::from_iter(fetch.parameters().iter().map(|at| request.parameters[*at]));

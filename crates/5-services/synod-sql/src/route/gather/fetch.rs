@@ -34,11 +34,10 @@ impl Fetch {
 
     /// The same with a locking clause, which it must not have yet.
     #[must_use]
-    pub fn with_locks(&self, are_exclusive: bool) -> Self {
+    pub fn with_shared_locks(&self) -> Self {
         let mut locking = self.clone();
         let (sql, end) = (&mut locking.text.sql, self.text.sql.len() - self.outer_bytes);
-        let clause = if are_exclusive { " FOR UPDATE" } else { " LOCK IN SHARE MODE" };
-        sql.splice(end..end, clause.bytes());
+        sql.splice(end..end, *b" LOCK IN SHARE MODE");
         locking
     }
 
@@ -63,11 +62,15 @@ impl Statement {
         self.features.fetch.is_some()
     }
 
-    /// Whether it is such a part that takes no locks, and whose result depends only on the stored rows.
-    pub fn is_plain_fetch(&self) -> bool {
+    /// Whether it is such a part that reads rows without locks.
+    pub fn is_unlocked_fetch(&self) -> bool {
         self.features.fetch.is_some_and(|mode| mode != FetchMode::Explained)
-            && !self.features.is_volatile
             && !self.has_locking_read()
+    }
+
+    /// Whether, in addition, its result depends only on the stored rows.
+    pub fn is_plain_fetch(&self) -> bool {
+        self.is_unlocked_fetch() && !self.features.is_volatile
     }
 
     /// False for the queries that gathering any statement comes down to, which would otherwise recurse.
