@@ -26,7 +26,7 @@ enum ParameterKind {
 }
 
 impl Comparison {
-    /// The same condition for an argument. `None` unless it surely selects the same rows.
+    /// Returns the condition with an argument in place of the parameter, if it surely selects the same rows.
     pub fn with_value(&self, column: &ColumnSchema, value: &str) -> Option<String> {
         let name = quote_name(&column.name);
         match self.kind {
@@ -57,7 +57,7 @@ pub(super) struct Parameters {
 }
 
 impl Parameters {
-    /// The list starts at `first`, if the text has one.
+    /// Reads a routine's names. Its list of parameters starts at `first`, if the text has one.
     pub fn of(text: &Text<'_>, first: usize, catalog: &Catalog) -> Self {
         let (mut constant, mut locals) = (BTreeMap::new(), text.local_names(first));
         let items = if text.is(first, "(") { text.list_items(first + 1) } else { Vec::new() };
@@ -96,7 +96,7 @@ impl Parameters {
         Parameters { constant, locals }
     }
 
-    /// Those in the `WHERE` clause of the query that names this table.
+    /// Returns the comparisons in the `WHERE` clause of the query that names this table.
     pub fn comparisons(&self, text: &Text<'_>, table: &Reference) -> Vec<Comparison> {
         if table.access != Access::Read || self.constant.is_empty() {
             return Vec::new();

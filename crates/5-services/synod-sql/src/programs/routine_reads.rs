@@ -48,7 +48,7 @@ pub struct CopyNeeds {
 }
 
 impl RoutineReads {
-    /// Takes the result of `SHOW CREATE`. `None` if the router cannot read it.
+    /// Reads the result of `SHOW CREATE`. Returns `None` if the router cannot parse the text.
     pub fn of(sql: &[u8], sql_mode: &str, catalog: &Catalog) -> Option<Self> {
         let text = read(sql, sql_mode, catalog).ok()?;
         let first = Header::read(&text)?.body?;
@@ -121,7 +121,7 @@ impl Catalog {
 }
 
 impl Text<'_> {
-    /// Of the tokens from `first` on, which begin with a routine's parameters or are a client's statement.
+    /// Finds the uses of names from `first` on, where a routine's parameters or a client's statement begin.
     fn routine_reads(&self, first: usize, catalog: &Catalog) -> RoutineReads {
         let (selected, doubtful) = self.select_statements(first);
         let parameters = Parameters::of(self, first, catalog);

@@ -58,7 +58,7 @@ impl Router {
         Ok(routines)
     }
 
-    /// `None` if it has been dropped, or the account may only run it.
+    /// Returns `None` if the program has been dropped, or the account may only run it.
     async fn show_create(&self, program: &Program) -> Result<Option<Row>, SqlError> {
         let show = format!("SHOW CREATE {} {}", program.kind.keyword(), program.name);
         match Box::pin(self.cluster.query(ShardId::PRIMARY, &show)).await {
