@@ -119,6 +119,16 @@ impl Group {
                 }
                 apply(*operator, &values)
             }
+            Formula::RoundWithinScale(operands) => {
+                let operands = operands.iter().map(|operand| self.evaluate(operand, layout));
+                let mut values = operands.collect::<Result<Vec<_>, _>>()?;
+                if let [value, decimals] = &mut values[..]
+                    && let Some((value, wanted)) = value.decimal().zip(decimals.integer())
+                {
+                    *decimals = Value::Integer(wanted.min(value.declared_scale as i128));
+                }
+                apply(Operator::Round, &values)
+            }
             Formula::Apply(operator, operands) => {
                 let operands = operands.iter().map(|operand| self.evaluate(operand, layout));
                 apply(*operator, &operands.collect::<Result<Vec<_>, _>>()?)

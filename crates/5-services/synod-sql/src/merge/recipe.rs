@@ -85,6 +85,9 @@ pub(crate) enum Formula {
     Rounded(Box<Formula>),
     /// A comparison on MariaDB, which first rounds exact operands to their declared scales.
     RoundedComparison(Operator, Vec<Formula>),
+    /// A `ROUND` that gives an exact value no more decimals than its declared scale. MySQL always rounds
+    /// like this, and MariaDB does if the number of decimals is not a constant.
+    RoundWithinScale(Vec<Formula>),
 }
 
 /// As in `ORDER BY`.

@@ -173,6 +173,12 @@ impl<'p, 'c> Grouper<'p, 'c> {
         if operator.is_simple_comparison() && planner.catalog.is_mariadb() {
             return Ok(Formula::RoundedComparison(operator, operands));
         }
+        let is_constant = |arg: &Expr| !arg.reads_rows() && !arg.has_aggregate();
+        if operator == Operator::Round
+            && !(planner.catalog.is_mariadb() && expr.args.get(1).is_none_or(is_constant))
+        {
+            return Ok(Formula::RoundWithinScale(operands));
+        }
         let formula = Formula::Apply(operator, operands);
         Ok(match expr.op {
             Op::Scalar(_) if planner.catalog.rounds_quotients() => {
