@@ -76,7 +76,7 @@ impl Session<'_> {
         connection.check_settings_for(&query.sql)?;
         connection.count_statement();
         let id = connection.greeting().connection_id;
-        lock(&self.handle.activity).on_query(query.shard, id, may_lock);
+        lock(&self.handle.activity).on_query(query.shard, id, may_lock, needs.is_program);
         match (request.format, &query.parameters) {
             (Format::Text, _) => {
                 connection.send_query(bound.as_deref().unwrap_or(&query.sql)).await

@@ -180,7 +180,8 @@ impl Router {
 
 impl Activity {
     /// A query is about to run on the shard's connection with this ID.
-    pub fn on_query(&mut self, shard: ShardId, id: u32, may_lock: bool) {
+    pub fn on_query(&mut self, shard: ShardId, id: u32, may_lock: bool, is_procedure: bool) {
+        self.participant.runs_procedure = is_procedure;
         let Participant { connections, locked, waiting_ms, .. } = &mut self.participant;
         self.running.push((shard, id));
         if !connections.contains(&(shard, id)) {

@@ -152,7 +152,7 @@ impl<'a> Session<'a> {
     /// Precedes the router's own queries on an acquired connection, if they may wait for a table's lock.
     pub fn register_query(&mut self, shard: ShardId) {
         let id = self.shards.get(shard).greeting().connection_id;
-        lock(&self.handle.activity).on_query(shard, id, false);
+        lock(&self.handle.activity).on_query(shard, id, false, false);
     }
 
     /// Tells the search for deadlocks which connections can still have locks. No query may be running.

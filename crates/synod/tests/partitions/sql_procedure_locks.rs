@@ -4,7 +4,6 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use fastrand::Rng;
 use synod_mysql_wire::{SqlError, code};
-use synod_testkit::{TIMEOUT, wait_for};
 
 use crate::sql_support::{Client, Deployment};
 
@@ -84,24 +83,6 @@ fn in_transaction(
     result
 }
 
-/// Runs the reader until it waits for a lock, then lets `release` end the wait.
-fn after_wait<T: Send>(
-    deployment: &Deployment,
-    reader: impl FnOnce() -> T + Send,
-    release: impl FnOnce(),
-) -> T {
-    let mut shards = [deployment.shard(0), deployment.shard(1)];
-    std::thread::scope(|scope| {
-        let reading = scope.spawn(reader);
-        wait_for("the lock wait", TIMEOUT, || {
-            let sql = "SHOW GLOBAL STATUS LIKE 'Innodb_row_lock_current_waits'";
-            shards.iter_mut().any(|shard| shard.rows(sql)[0][1] != "0").then_some(())
-        });
-        release();
-        reading.join().unwrap()
-    })
-}
-
 #[test]
 fn a_routine_that_has_waited_for_a_lock_sees_the_whole_commit_of_its_holder() {
     let Some(deployment) = deploy() else { return };
@@ -113,7 +94,7 @@ fn a_routine_that_has_waited_for_a_lock_sees_the_whole_commit_of_its_holder() {
             let change = ["BEGIN", "UPDATE total SET n = n + 2", "UPDATE accounts SET n = n + 1"];
             run(&mut writer, &change).unwrap();
             let read = || in_transaction(&mut reader, mode, statements);
-            match after_wait(&deployment, read, || _ = writer.execute("COMMIT")) {
+            match deployment.after_wait(read, || _ = writer.execute("COMMIT")) {
                 Ok(difference) => assert_eq!(difference.unwrap(), "0", "{mode:?}: {statements:?}"),
                 // A function in such a transaction is checked instead, and a write cannot be repeated.
                 Err(error) => assert!(
@@ -135,11 +116,47 @@ fn a_deadlock_between_a_procedure_and_a_writer_is_found_even_on_one_server() {
         reader.execute(format!("SET SESSION TRANSACTION ISOLATION LEVEL {level}"));
         run(&mut writer, &["BEGIN", "UPDATE total SET n = n + 1"]).unwrap();
         let change = format!("UPDATE accounts SET n = n + 1 WHERE id = {id}");
-        let read = || run(&mut reader, &["CALL own_transaction()"]);
-        let error =
-            after_wait(&deployment, read, || _ = run(&mut writer, &[&change, "COMMIT"]).unwrap());
-        assert_eq!(error.unwrap_err().code, code::DEADLOCK);
-        assert_eq!(reader.number("CALL own_transaction()"), 0);
+        let difference = deployment.after_wait(
+            || reader.number("CALL own_transaction()"),
+            || assert_eq!(writer.error(&change).code, code::DEADLOCK),
+        );
+        assert_eq!(difference, 0);
+    }
+}
+
+#[test]
+fn a_handler_cannot_commit_half_a_transaction_after_a_deadlock_across_shards() {
+    let Some(deployment) = deploy() else { return };
+    let (mut caller, mut writer) = (deployment.connect(), deployment.connect());
+    let steps = "INSERT INTO log VALUES (1); UPDATE total SET difference = difference + 1; \
+                 INSERT INTO log SELECT COUNT(*) FROM accounts";
+    writer.execute("CREATE TABLE log (id INT PRIMARY KEY)");
+    let (ignore, whole) = (
+        "CONTINUE HANDLER FOR SQLEXCEPTION DO 0",
+        &format!("START TRANSACTION; {steps}; COMMIT")[..],
+    );
+    for (start, handler, body) in [
+        ("DO 0", ignore, whole),
+        ("DO 0", ignore, steps),
+        ("BEGIN", ignore, whole),
+        ("BEGIN", ignore, steps),
+        ("DO 0", "CONTINUE HANDLER FOR 1213, 1317 DO 0", whole),
+        ("DO 0", "EXIT HANDLER FOR SQLEXCEPTION COMMIT", whole),
+    ] {
+        let case = format!("{start}; {handler}; {body}");
+        let reset =
+            ["DROP PROCEDURE IF EXISTS step", "DELETE FROM log", "UPDATE total SET difference = 0"];
+        run(&mut writer, &reset).unwrap();
+        writer.execute(format!("CREATE PROCEDURE step() BEGIN DECLARE {handler}; {body}; END"));
+        run(&mut writer, &["BEGIN", "UPDATE total SET n = n + 1"]).unwrap();
+        let change = "UPDATE accounts SET n = n + 1 WHERE id = 1";
+        let called = deployment.after_wait(
+            || run(&mut caller, &[start, "CALL step()", "COMMIT"]),
+            || assert_eq!(writer.error(change).code, code::DEADLOCK, "{case}"),
+        );
+        assert_eq!(called, Ok(None), "{case}");
+        let result = writer.rows("SELECT n, difference, (SELECT COUNT(*) FROM log) FROM total");
+        assert_eq!(result, [["20", "1", "2"]], "{case}");
     }
 }
 
@@ -189,7 +206,7 @@ fn a_procedure_sees_its_callers_writes_and_misses_no_row_of_another_session() {
     let read = || in_transaction(&mut reader, ("READ COMMITTED", "BEGIN"), &own_write);
     let insert =
         || _ = run(&mut writer, &["INSERT INTO accounts VALUES (3, 1)", "COMMIT"]).unwrap();
-    assert_eq!(after_wait(&deployment, read, insert).unwrap_err().code, code::DEADLOCK);
+    assert_eq!(deployment.after_wait(read, insert).unwrap_err().code, code::DEADLOCK);
 }
 
 #[test]

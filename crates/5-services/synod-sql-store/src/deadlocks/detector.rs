@@ -4,6 +4,10 @@
 //! repeated, it gets its gap locks ahead of a waiting `INSERT`, and closes the same cycle again. It may also
 //! be only one of several possible holders. Either way, the others would wait until their timeout.
 //!
+//! A running procedure is never the victim. Its handler could catch the interruption, which undoes only one
+//! statement, and commit the rest. Procedures wait only on the primary shard, and not for second connections, so
+//! a cycle that no server sees has another participant.
+//!
 //! The weaker the evidence for a cycle, the more rounds in a row must find it.
 
 use std::cmp::Reverse;
@@ -47,11 +51,14 @@ impl DeadlockDetector {
         let period = now_ms / PERIOD_MS;
         let is_new = replace(&mut self.last_period, period) != period;
         let all_waiting = waiting.iter().chain(others.iter().filter(|it| it.waits_across_shards()));
+        let may_have_victim = !waiting.is_empty()
+            || all_waiting.clone().any(|it| it.runs_procedure)
+                && own.iter().any(|it| it.waiting_ms.is_some());
         if all_waiting.map(|it| 1 + usize::from(it.has_second_connections)).sum::<usize>() < 2 {
             self.suspects.clear();
             return (waiting, false);
         }
-        (own.to_vec(), is_new && !period.is_multiple_of(PERIODS_PER_PAUSE) && !waiting.is_empty())
+        (own.to_vec(), is_new && !period.is_multiple_of(PERIODS_PER_PAUSE) && may_have_victim)
     }
 
     /// The victims among the participants of all routers.
@@ -116,21 +123,30 @@ fn next_victim(
     // Without names, a queue for one row looks like a cycle. Its server would have ended a real one.
     let must_cross = |at: usize| level != Evidence::Named && !all[at].has_second_connections;
     let can_cross = waits.iter().any(|wait| wait.connection.0 != waits[0].connection.0);
-    let mut candidates = Vec::from_iter((0..all.len()).filter(|at| all[*at].waits_across_shards()));
-    candidates.retain(|at| can_cross || !must_cross(*at));
-    candidates
-        .sort_by_key(|at| (all[*at].waiting_ms, Reverse(all[*at].started_ms), all[*at].session));
-    candidates.into_iter().find(|at| is_on_cycle(*at, &by_waiter, must_cross(*at)))
+    let mut waiters = Vec::from_iter((0..all.len()).filter(|at| !by_waiter[*at].is_empty()));
+    waiters.sort_by_key(|at| (all[*at].waiting_ms, Reverse(all[*at].started_ms), all[*at].session));
+    let victim_for = |start: usize| {
+        let is_on_cycle = reached_from(start, &by_waiter, must_cross(start))[start];
+        if !is_on_cycle || !all[start].runs_procedure {
+            return is_on_cycle.then_some(start);
+        }
+        let mut others = waiters.iter().copied().filter(|at| !all[*at].runs_procedure);
+        let reached = reached_from(start, &by_waiter, false);
+        others.find(|at| reached[*at] && reached_from(*at, &by_waiter, false)[start])
+    };
+    let candidates = waiters.iter().copied().filter(|at| all[*at].waits_across_shards());
+    candidates.filter(|at| can_cross || !must_cross(*at)).find_map(victim_for)
 }
 
-/// With `must_cross`, the cycle has waits on several shards.
-fn is_on_cycle(start: usize, by_waiter: &[Vec<&LockWait>], must_cross: bool) -> bool {
-    let Some(first) = by_waiter[start].first() else { return false };
+/// For each participant, whether `start` waits for it, directly or not. With `must_cross`, those waits must
+/// be on several shards.
+fn reached_from(start: usize, by_waiter: &[Vec<&LockWait>], must_cross: bool) -> Vec<bool> {
+    let first_shard = by_waiter[start].first().map(|wait| wait.connection.0);
     let (mut reached, mut pending) =
         (vec![[false; 2]; by_waiter.len()], vec![(start, !must_cross)]);
     while let Some((at, has_crossed)) = pending.pop() {
         for wait in &by_waiter[at] {
-            let has_crossed = has_crossed || wait.connection.0 != first.connection.0;
+            let has_crossed = has_crossed || Some(wait.connection.0) != first_shard;
             for &holder in &wait.holders {
                 if !replace(&mut reached[holder][usize::from(has_crossed)], true) {
                     pending.push((holder, has_crossed));
@@ -138,7 +154,7 @@ fn is_on_cycle(start: usize, by_waiter: &[Vec<&LockWait>], must_cross: bool) -> 
             }
         }
     }
-    reached[start][1]
+    reached.into_iter().map(|[_, has_crossed]| has_crossed).collect()
 }
 
 /// InnoDB renews its list of locks only after 100 ms without a reader, so routers read together.

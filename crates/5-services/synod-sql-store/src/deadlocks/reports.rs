@@ -28,6 +28,9 @@ pub struct Participant {
     /// It holds locks through a second connection to a shard, so it can deadlock within one server unseen.
     #[serde(default)]
     pub has_second_connections: bool,
+    /// Its query is a procedure, which must not be interrupted.
+    #[serde(default)]
+    pub runs_procedure: bool,
 }
 
 impl Participant {

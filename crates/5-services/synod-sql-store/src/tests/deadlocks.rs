@@ -141,6 +141,49 @@ fn a_cycle_through_a_second_connection_ends_although_it_is_on_one_server() {
     }
 }
 
+#[test]
+fn a_running_procedure_is_never_the_victim_and_its_cycle_still_ends() {
+    let mut victim_count = 0;
+    for seed in synod_features::seeds(200) {
+        for names in [Names::Exact, Names::Shared, Names::Denied] {
+            let rng = &mut Rng::with_seed(seed);
+            let mut sessions = Sessions::random(rng);
+            // Procedures wait only on the primary shard.
+            let on_primary = sessions.0.iter().filter(|(_, it)| matches!(it.wait, Some((0, _))));
+            let procedures = Vec::from_iter(on_primary.map(|(id, _)| *id).filter(|_| rng.bool()));
+            let mut detector = DeadlockDetector::default();
+            for now_ms in (0..8_000).step_by(160) {
+                let mut all = [sessions.participants(0), sessions.participants(1)].concat();
+                all.iter_mut().for_each(|it| it.runs_procedure = procedures.contains(&it.session));
+                let servers = [0, 1, 2].map(|shard| sessions.server(shard, names));
+                for victim in detector.on_waits(now_ms, &all, &servers) {
+                    assert!(!all[victim.position].runs_procedure, "seed {seed}, {names:?}");
+                    sessions.roll_back(all[victim.position].session);
+                    victim_count += usize::from(!procedures.is_empty());
+                }
+            }
+            assert!(!sessions.has_cycle(), "seed {seed}, {names:?}: {sessions:?}");
+        }
+    }
+    assert!(victim_count > 0);
+}
+
+#[test]
+fn a_router_interrupts_its_writer_for_the_procedure_of_another_router() {
+    let sessions = Sessions(BTreeMap::from([
+        (0, Session { router: 0, since_ms: 0, wait: Some((0, 1)) }),
+        (1, Session { router: 1, since_ms: 10, wait: Some((0, 0)) }),
+    ]));
+    let [mut others, mut writers] = [0, 1].map(|router| sessions.participants(router));
+    (others[0].has_second_connections, others[0].runs_procedure) = (true, true);
+    writers[0].connections.truncate(1);
+    let mut detector = DeadlockDetector::default();
+    assert!(detector.on_tick(160, &writers, &others).1);
+    let servers = [sessions.server(0, Names::Exact)];
+    let victims = detector.on_waits(160, &[writers, others].concat(), &servers);
+    assert_eq!(Vec::from_iter(victims.iter().map(|it| it.position)), [0]);
+}
+
 impl Sessions {
     fn random(rng: &mut Rng) -> Sessions {
         let (count, mut sessions) = (rng.u32(2..=5), Sessions(BTreeMap::new()));
@@ -195,7 +238,7 @@ impl Sessions {
             waiting_ms: session.wait.map(|_| session.since_ms),
             connections: (0..3).map(|shard| (ShardId(shard), *id)).collect(),
             locked: (0..3).map(ShardId).collect(),
-            has_second_connections: false,
+            ..Participant::default()
         }))
     }
 

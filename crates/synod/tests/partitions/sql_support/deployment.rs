@@ -1,5 +1,7 @@
 //! Database servers, and Synod with their databases added as shards.
 
+use synod_testkit::{TIMEOUT, wait_for};
+
 use super::{Client, DATABASE, Routers, Server};
 
 /// Shard `n` is named `shard<n>` and is on server `n % servers`. The databases are `app`, `app1`, `app2`, ...
@@ -48,6 +50,24 @@ impl Deployment {
     #[track_caller]
     pub fn sql(&self, arguments: &[&str]) -> String {
         self.routers.sql(arguments)
+    }
+
+    /// Runs `waiter` until it waits for a row lock, then lets `release` end the wait.
+    pub fn after_wait<T: Send>(
+        &self,
+        waiter: impl FnOnce() -> T + Send,
+        release: impl FnOnce(),
+    ) -> T {
+        let mut servers = Vec::from_iter(self.servers.iter().map(|server| server.connect("mysql")));
+        std::thread::scope(|scope| {
+            let waiting = scope.spawn(waiter);
+            wait_for("the lock wait", TIMEOUT, || {
+                let sql = "SHOW GLOBAL STATUS LIKE 'Innodb_row_lock_current_waits'";
+                servers.iter_mut().any(|server| server.rows(sql)[0][1] != "0").then_some(())
+            });
+            release();
+            waiting.join().unwrap()
+        })
     }
 
     fn server_of(&self, shard: usize) -> &Server {
