@@ -151,7 +151,7 @@ impl Statement {
     pub fn has_locking_read(&self) -> bool {
         let has =
             |words: &[u8]| self.sql.windows(words.len()).any(|it| it.eq_ignore_ascii_case(words));
-        self.features.locking_count > 0
+        self.features.has_locking_clause
             || !self.is_parsed() && (has(b"for update") || has(b"for share") || has(b"share mode"))
     }
 
@@ -163,8 +163,20 @@ impl Statement {
 
     /// The same without its programs.
     pub fn has_own_plain_read(&self) -> bool {
-        self.features.from_count > self.features.locking_count
+        self.features.from_count > self.features.locked_from_count
             || !self.is_parsed() && *self.kind() == crate::Kind::Read
+    }
+
+    /// Whether it names one of MySQL's system tables. Even a write or a `SET` reads these without locks.
+    pub fn reads_system_table(&self, catalog: &Catalog) -> bool {
+        let mut databases = self.tables.iter().filter_map(|table| table.database);
+        !catalog.is_mariadb()
+            && databases.any(|database| {
+                let name = database.name(&self.sql);
+                ["information_schema", "mysql", "sys"]
+                    .iter()
+                    .any(|it| name.eq_ignore_ascii_case(it.as_bytes()))
+            })
     }
 
     /// A hash of its text without the values.

@@ -106,11 +106,12 @@ impl Statement {
         is(1, "table") && is(2, "status") && (!(is(3, "from") || is(3, "in")) || is_database(4))
     }
 
-    /// Whether it is a `SHOW` or `DESCRIBE` that reads MySQL's data dictionary, which is in InnoDB tables.
-    pub fn shows_dictionary(&self, catalog: &Catalog) -> bool {
+    /// Whether it describes something by reading InnoDB tables. An `EXPLAIN` looks up unique keys, and MySQL
+    /// keeps its data dictionary in such tables.
+    pub fn describes_by_reading(&self, catalog: &Catalog) -> bool {
         const SUBJECTS: &str = "tables table columns fields index indexes keys databases schemas \
             triggers events procedure function collation character charset";
-        if !self.is_description() || catalog.is_mariadb() {
+        if !self.is_description() && self.is_parsed() {
             return false;
         }
         let Ok((lexed, _)) = tokenize(&self.sql, catalog, self.mode) else { return false };
@@ -119,8 +120,14 @@ impl Statement {
             words.split(' ').any(|word| token.is_some_and(|it| it.is(&self.sql, word)))
         };
         let subject = (1..4).find(|at| !is(*at, "extended full"));
-        is(0, "show") && subject.is_some_and(|at| is(at, SUBJECTS))
-            || is(0, "describe desc") && !is(1, "select insert update delete replace with")
+        let describes = is(0, "explain describe desc");
+        let has_statement =
+            (1..lexed.tokens.len()).any(|at| is(at, "select insert update delete replace"));
+        let analyzes = is(0, "analyze") && !is(1, "table tables local no_write_to_binlog");
+        (describes || analyzes) && has_statement
+            || describes && is(1, "analyze")
+            || !catalog.is_mariadb()
+                && (describes || is(0, "show") && subject.is_some_and(|at| is(at, SUBJECTS)))
     }
 
     /// Whether it is an `INSERT` or `REPLACE` without a list of columns.

@@ -192,7 +192,10 @@ impl Session<'_> {
             if self.connect(&catalog, version, &[slice::from_ref(&query)]).await? {
                 self.begin_if_needed(request, 1);
                 if self.reads_view(request.statement, &catalog) {
-                    if self.opens_view_itself(request.statement, &catalog) {
+                    if self.opens_view_itself(request.statement, &catalog)
+                        && !Box::pin(self.locks_before_views(request, &context, query.shard))
+                            .await?
+                    {
                         Box::pin(self.defer_views(&catalog, query.shard)).await?;
                     } else {
                         Box::pin(self.use_views(request.statement, &catalog, &[query.shard]))

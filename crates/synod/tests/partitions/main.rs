@@ -48,6 +48,7 @@ mod sql_resharding;
 mod sql_schema;
 mod sql_sessions;
 mod sql_snapshot_modes;
+mod sql_snapshot_start;
 mod sql_snapshots;
 mod sql_support;
 mod sql_text_keys;

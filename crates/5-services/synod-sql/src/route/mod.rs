@@ -15,6 +15,7 @@ mod labels;
 mod locks;
 mod migration;
 mod new_rows;
+mod no_rows;
 mod placement;
 mod planner;
 mod point;

@@ -152,6 +152,9 @@ impl<'a, 'c> Planner<'a, 'c> {
             _ if is_pinned => {
                 refuse("user variables, named locks and sequences exist only on the primary shard")
             }
+            [] if self.statement.reads_no_rows(self.catalog) => {
+                Ok(self.any_of(placement.split(&scope)?.1))
+            }
             [] if self.statement.kind == Kind::Read => self.scatter(select, &placement, &scope),
             [] => refuse("a subquery of SET or DO needs several shards"),
             shards => Ok(self.any_of(shards)),

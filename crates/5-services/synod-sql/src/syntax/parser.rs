@@ -26,9 +26,10 @@ pub struct Features {
     pub is_sequential: bool,
     /// It locks rows, changes the server or may call a stored function, so no other shard can stand in.
     pub needs_first_shard: bool,
-    /// The numbers of its queries that have a `FROM`, and of its locking clauses.
+    /// The numbers of its queries that have a `FROM`, and of those that lock all tables in it.
     pub from_count: u32,
-    pub locking_count: u32,
+    pub locked_from_count: u32,
+    pub has_locking_clause: bool,
     pub skips_locked: bool,
     /// It calls a function that is not known to be built in.
     pub calls_unknown_function: bool,

@@ -64,12 +64,15 @@ impl Parser<'_> {
             || self.eat_all(&["for", "share"])
         {
             self.features.needs_first_shard = true;
-            if self.eat("of") {
-                self.list(Self::qualified_name)?;
-            }
+            let named_count = match self.eat("of") {
+                true => self.list(Self::qualified_name)?.len(),
+                false => usize::MAX,
+            };
+            let locks_all = select.from.as_ref().is_some_and(|it| it.table_count() <= named_count);
+            self.features.locked_from_count += u32::from(locks_all);
             select.skips_locked = self.is("skip");
             self.features.skips_locked |= select.skips_locked;
-            self.features.locking_count += 1;
+            self.features.has_locking_clause = true;
             if !self.eat("nowait") && self.eat_any(&["wait", "skip"]) {
                 self.advance();
             }

@@ -243,6 +243,20 @@ pub enum Relation {
     Join(Box<Join>),
 }
 
+impl Relation {
+    /// A derived table counts as one.
+    pub fn table_count(&self) -> usize {
+        let (mut pending, mut count) = (vec![self], 0);
+        while let Some(relation) = pending.pop() {
+            match relation {
+                Relation::Join(join) => pending.extend([&join.left, &join.right]),
+                _ => count += 1,
+            }
+        }
+        count
+    }
+}
+
 #[derive(Debug)]
 pub struct Join {
     pub left: Relation,

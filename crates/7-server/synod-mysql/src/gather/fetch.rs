@@ -141,11 +141,13 @@ impl Run<'_, '_> {
 
     async fn estimate(&mut self, gathering: &mut Gathering<'_>, at: usize) -> Result<(), SqlError> {
         let Some(fetch) = gathering.estimate_query(at) else { return Ok(()) };
-        let mut plans = self.explain(&fetch).await?;
+        let plans = self.explain(&fetch).await;
+        let is_outside = self.session.describing_opens_view();
+        let plans = if is_outside { optional(plans)? } else { Some(plans?) };
+        let Some(mut plans) = plans else { return Ok(()) };
         let column =
             plans.columns.iter().cloned().enumerate().find(|(_, column)| column.name == b"rows");
-        // MySQL has other formats, which a session may choose.
-        let Some((position, column)) = column else { return Ok(()) };
+        let (position, column) = column.ok_or_else(SqlError::malformed)?;
         let (mut row_count, mut sorts) = (0u64, false);
         while let Some(plan) = plans.next_row()? {
             let rows =
@@ -161,17 +163,15 @@ impl Run<'_, '_> {
         Ok(())
     }
 
-    async fn explain(&mut self, fetch: &Fetch) -> Result<Captured, SqlError> {
-        if self.session.describing_opens_view() {
-            let suspended = Box::new(self.leave_transaction(None));
-            let plans = self.fetch(fetch, u64::MAX).await;
-            Box::pin(self.resume(Some(*suspended))).await;
-            // It fails for a temporary table.
-            if let Some(plans) = optional(plans)? {
-                return Ok(plans);
-            }
+    /// Uses other connections if it would open a view. These do not see the session's temporary tables.
+    pub async fn explain(&mut self, fetch: &Fetch) -> Result<Captured, SqlError> {
+        if !self.session.describing_opens_view() {
+            return self.fetch(fetch, u64::MAX).await;
         }
-        self.fetch(fetch, u64::MAX).await
+        let suspended = Box::new(self.leave_transaction(None));
+        let plans = self.fetch(fetch, u64::MAX).await;
+        Box::pin(self.resume(Some(*suspended))).await;
+        plans
     }
 
     pub async fn fetch(&mut self, fetch: &Fetch, max_bytes: u64) -> Result<Captured, SqlError> {

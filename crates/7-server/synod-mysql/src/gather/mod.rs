@@ -8,5 +8,6 @@ mod broadcast;
 mod describe;
 mod fetch;
 mod load;
+mod named_rows;
 mod run;
 mod skip_locked;

@@ -41,13 +41,21 @@ impl Session<'_> {
         gather: &Gather,
     ) -> Result<Option<Outcome>, SqlError> {
         self.router.counters.gathered.fetch_add((!request.statement.is_fetch()).into(), Relaxed);
-        let kill_count = lock(&self.handle.activity).kill_count;
-        let (catalog, reason) = (context.catalog, &gather.reason);
-        Run { session: self, request, catalog, reason, kill_count }.run(context, gather).await
+        Run::new(self, request, context, &gather.reason).run(context, gather).await
     }
 }
 
-impl<'a> Run<'_, 'a> {
+impl<'s, 'a> Run<'s, 'a> {
+    pub fn new(
+        session: &'s mut Session<'a>,
+        request: Request<'s>,
+        context: &Context<'s>,
+        reason: &'s str,
+    ) -> Self {
+        let kill_count = lock(&session.handle.activity).kill_count;
+        Run { session, request, catalog: context.catalog, reason, kill_count }
+    }
+
     async fn run(
         &mut self,
         context: &Context<'_>,

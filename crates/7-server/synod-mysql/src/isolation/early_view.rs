@@ -83,7 +83,10 @@ impl Session<'_> {
             return Ok(None);
         }
         let waits = may_wait_before_view(statement, &catalog);
-        let may_open = if is_plain_query(statement) {
+        let may_open = if is_plain_query(statement)
+            || statement.reads_system_table(&catalog)
+            || statement.describes_by_reading(&catalog)
+        {
             waits
         } else if statement.session_use().is_program || statement.names_program(&catalog) {
             let reads = router.program_reads(statement, &catalog).await?;

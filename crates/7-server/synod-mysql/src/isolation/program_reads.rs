@@ -27,8 +27,9 @@ impl Router {
         for (kind, name) in statement.program_names(catalog) {
             for program in catalog.programs.named(name.name.as_bytes()) {
                 if program.kind == kind {
-                    has_function_or_view |=
-                        matches!(kind, ProgramKind::Function | ProgramKind::View);
+                    // The subquery of a `SET` locks the rows of its views.
+                    has_function_or_view |= kind == ProgramKind::Function
+                        || kind == ProgramKind::View && !matches!(statement.kind(), Kind::Set(_));
                     all = all | self.reads_of(program, catalog).await?;
                 }
             }

@@ -44,6 +44,8 @@ pub(crate) struct ReadState {
     pub copy_filters: BTreeMap<String, String>,
     /// A procedure that only reads runs in the transaction that has made its copies.
     shares_snapshot: bool,
+    /// The current step is followed by the opening of the views, so it must not open one itself.
+    pub precedes_views: bool,
     /// The open transaction ends with the current query.
     pub(super) has_own_transaction: bool,
     pub(super) rereads: Rereads,
@@ -263,18 +265,26 @@ impl Run<'_, '_> {
         if !session.locks_gaps() {
             return Box::pin(self.until_undisturbed(&shards)).await;
         }
-        // Locking reads lock the gaps too, so no row can move past them.
-        if self.request.statement.has_plain_read(self.catalog)
-            && session.isolation() == Some(REPEATABLE_READ)
-        {
-            Box::pin(session.use_views(self.request.statement, self.catalog, &shards)).await?;
-        }
         // Without a transaction or another wait, a snapshot gives the same result as locks.
         let statement = self.request.statement;
-        if self.routines.is_empty()
+        let locks_subqueries = self.routines.is_empty()
             && statement.has_implicit_locks(self.catalog)
-            && (!session.reads.has_own_transaction || statement.may_wait(self.catalog))
+            && (!session.reads.has_own_transaction || statement.may_wait(self.catalog));
+        let locks_all = locks_subqueries
+            && matches!(statement.kind(), Kind::Set(_))
+            && !statement.names_program(self.catalog)
+            && !statement.reads_system_table(self.catalog);
+        // Locking reads lock the gaps too, so no row can move past them.
+        if !locks_all
+            && statement.has_plain_read(self.catalog)
+            && session.isolation() == Some(REPEATABLE_READ)
         {
+            if statement.has_locking_read() && !session.shards.begin().views.may_be_open() {
+                Box::pin(session.lock_named_rows(self.request, self.context, false)).await?;
+            }
+            Box::pin(session.use_views(statement, self.catalog, &shards)).await?;
+        }
+        if locks_subqueries {
             session.reads.rereads = Rereads::with_locks(false);
         }
         let result = self.execute_on(&shards).await;

@@ -74,7 +74,8 @@ impl Session<'_> {
         let is_checked = statement.is_plain_fetch() && self.isolation() != Some("READ-UNCOMMITTED");
         let Rereads { takes_locks, locks_every_step, .. } = self.reads.rereads;
         let is_checked = is_checked || locks_every_step && statement.is_unlocked_fetch();
-        if is_checked && takes_locks {
+        // Without locks, an `EXPLAIN` that looks up a unique key would take the transaction's snapshot.
+        if takes_locks && (is_checked || locks_every_step && !statement.has_locking_read()) {
             statement = fetch.with_shared_locks().parse(catalog)?;
         }
         let parameters =

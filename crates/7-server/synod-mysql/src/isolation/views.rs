@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use synod_mysql_shards::Pooled;
 use synod_mysql_wire::{SqlError, code};
-use synod_sql::{Catalog, Kind, ShardId, SnapshotMode, Statement};
+use synod_sql::{Catalog, Context, Kind, ShardId, SnapshotMode, Statement};
 use tokio::time::timeout;
 
 use super::MovedFollowers;
@@ -17,6 +17,7 @@ use super::copies::Copies;
 use super::early_view::EarlyView;
 use crate::session::Session;
 use crate::snapshot::REPEATABLE_READ;
+use crate::statement::Request;
 use crate::transaction::rolled_back;
 use crate::unique::SECOND_CONNECTION_TIMEOUT;
 
@@ -69,10 +70,12 @@ impl Session<'_> {
             && !catalog.tables.is_empty()
             && !self.shards.has_table_locks
             && !self.shards.defers_start
-            && (statement.shows_dictionary(catalog)
+            && (statement.describes_by_reading(catalog)
+                || statement.reads_system_table(catalog)
                 || (is_plain_query(statement)
                     || self.may_run_stored_program && statement.has_reading_program(catalog))
                     && statement.needs_transaction(catalog, &self.programs.needs))
+            && !statement.reads_no_rows(catalog)
             && self.isolation() == Some(REPEATABLE_READ)
     }
 
@@ -83,7 +86,29 @@ impl Session<'_> {
             && may_wait_before_view(statement, catalog)
     }
 
-    /// Precedes such a statement.
+    /// Takes all locks of such a query in advance, if it names their rows. The views can then open together.
+    pub async fn locks_before_views(
+        &mut self,
+        request: Request<'_>,
+        context: &Context<'_>,
+        shard: ShardId,
+    ) -> Result<bool, SqlError> {
+        let (statement, catalog) = (request.statement, context.catalog);
+        if *statement.kind() != Kind::Read
+            || catalog.shards.len() < 2
+            || self.shards.snapshot_mode() == SnapshotMode::PerShard
+            || self.shards.begin().views.may_be_open()
+            || statement.names_program(catalog)
+        {
+            return Ok(false);
+        }
+        let has_all = self.lock_named_rows(request, context, true).await?;
+        // The router's own queries have changed the connection's variables.
+        self.shards.acquire(catalog, shard, &self.settings.variables).await?;
+        Ok(has_all)
+    }
+
+    /// Precedes such a statement, if it still has locks to take.
     pub async fn defer_views(&mut self, catalog: &Catalog, shard: ShardId) -> Result<(), SqlError> {
         if self.shards.snapshot_mode() == SnapshotMode::PerShard {
             self.watch_copies(catalog, &[shard]).await?;
@@ -102,7 +127,9 @@ impl Session<'_> {
     /// transaction's snapshot before its client reads. Only MySQL opens a view for them.
     pub fn describing_opens_view(&self) -> bool {
         self.shards.transaction.as_ref().is_some_and(|open| !open.views.are_open())
-            && (self.diagnostics.in_transaction || !self.settings.autocommit)
+            && (self.diagnostics.in_transaction
+                || !self.settings.autocommit
+                || self.reads.precedes_views)
             && !self.shards.has_table_locks
             && !self.router.cluster.store.catalog().is_mariadb()
             && self.isolation() == Some(REPEATABLE_READ)

@@ -202,7 +202,7 @@ impl Session<'_> {
     /// `sql_safe_updates` demands a `LIMIT`, or an index for each table that changes.
     async fn check_safe_update(&mut self, sql: &[u8], plan: &RowWrite) -> Result<(), SqlError> {
         let RowWrite::Change(changes) = plan else { return Ok(()) };
-        let (explain, mut shown) = ([b"EXPLAIN ", sql].concat(), None);
+        let (explain, mut shown) = ([b"EXPLAIN FORMAT=TRADITIONAL ", sql].concat(), None);
         if let Some(mut second) =
             Box::pin(self.connection_to_describe(ShardId::PRIMARY, None)).await?
         {

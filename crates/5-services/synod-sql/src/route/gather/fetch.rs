@@ -8,7 +8,7 @@ use super::values::{equality, selected};
 use crate::route::Planner;
 use crate::route::placement::Placement;
 use crate::route::planner::{Result, refuse};
-use crate::syntax::{Relation, Select};
+use crate::syntax::{Body, Op, Operator, Relation, Select};
 use crate::{Catalog, Merge, Plan, SqlMode, Statement, quote_name};
 
 /// A query that a [`Gathering`] needs.
@@ -92,9 +92,9 @@ impl<'a> Planner<'a, '_> {
             None => self.on_each(placement.split(&scope)?.1),
         };
         if self.statement.features.fetch == Some(FetchMode::Explained) {
-            queries
-                .iter_mut()
-                .for_each(|query| query.sql = [b"EXPLAIN ", &*query.sql].concat().into());
+            queries.iter_mut().for_each(|query| {
+                query.sql = [b"EXPLAIN FORMAT=TRADITIONAL ", &*query.sql].concat().into()
+            });
         }
         Ok(Plan::Scatter(queries, Merge::default()))
     }
@@ -118,6 +118,38 @@ impl Gathering<'_> {
             return None;
         }
         Some(self.rows_query(at, self.conditions(at).first()?, u64::MAX, FetchMode::Explained))
+    }
+
+    /// The references that have filters, and whose locks the query waits for. Views have no keys, and are left out.
+    pub fn filtered_locks(&self) -> Vec<usize> {
+        let tables = self.analysis.references.iter().enumerate().filter(|(_, table)| {
+            !table.locking.is_empty()
+                && !table.skips_locked()
+                && !table.filters.is_empty()
+                && !table.schema.unique_keys.is_empty()
+        });
+        tables.map(|(at, _)| at).collect()
+    }
+
+    /// Whether the reference's filters are the query's whole `WHERE`, and its fetches have the query's limit.
+    pub fn selects_exactly(&self, at: usize) -> bool {
+        let Body::Select(select) = &self.analysis.planner.statement.body else { return false };
+        let (table, mut pending) = (&self.analysis.references[at], Vec::from_iter(&select.filter));
+        while let Some(condition) = pending.pop() {
+            match condition.op {
+                _ if table.satisfied.contains(&condition.span) => {}
+                Op::Scalar(Operator::And) => pending.extend(&condition.args),
+                _ => return false,
+            }
+        }
+        select.filter.is_some() && (select.limit.is_none() || table.page.is_some())
+    }
+
+    /// How many tables the query locks. `None` if it has a table or a view that is no reference.
+    pub fn locked_table_count(&self) -> Option<usize> {
+        let references = &self.analysis.references;
+        (references.len() == self.analysis.planner.statement.tables.len())
+            .then(|| references.iter().filter(|table| !table.locking.is_empty()).count())
     }
 
     /// For `SKIP LOCKED` with a limit: how many rows to lock. Other sessions would skip any further ones.

@@ -21,7 +21,10 @@ pub struct Page {
 pub struct Check {
     /// `None` if the select list does not affect the number of rows.
     pub head: Option<Span>,
+    /// From `FROM` to the limit.
     pub clauses: Span,
+    /// Without this clause, the check would take the transaction's snapshot.
+    pub locking: Span,
     pub limit: u64,
     /// Where `ORDER BY` would stand, if the router has chosen the order of several rows.
     pub missing_order: Option<Span>,
@@ -113,7 +116,9 @@ impl Analysis<'_> {
         }
         let after_head = self.tokens_in(Span::new(select.head.end, select.locking.start));
         let from = after_head.iter().find(|token| token.is(planner.sql, "from"))?;
-        let clauses = Span::new(from.span.start, select.locking.start);
+        let into = after_head.iter().rfind(|token| token.is(planner.sql, "into"));
+        let end = into.map(|token| token.span.start).filter(|start| *start > from.span.start);
+        let clauses = Span::new(from.span.start, end.unwrap_or(select.locking.start));
         let stands_alone = place.outer.is_none() && self.common_tables.is_empty();
         let is_repeatable = !self.is_sequential
             && !self.has_word(Span::new(select.head.start, clauses.end), "rand get_lock");
@@ -131,8 +136,8 @@ impl Analysis<'_> {
         let needs_head = select.is_distinct
             || select.having.is_some()
             || terms.any(|term| term.expr.column().is_none_or(|column| column.table.is_none()));
-        let check =
-            Some(Check { head: needs_head.then_some(select.head), clauses, limit, missing_order });
+        let (head, locking) = (needs_head.then_some(select.head), select.locking);
+        let check = Some(Check { head, clauses, locking, limit, missing_order });
         // Spare rows make a second attempt rare, but must not be locked.
         let factor = if table.locking.is_empty() { 2 } else { 1 };
         Some(Page { order, row_count: row_count.saturating_mul(factor), check })

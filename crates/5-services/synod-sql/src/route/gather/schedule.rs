@@ -316,6 +316,8 @@ impl<'c> Gathering<'c> {
             }
             rewriter.text.push(" ");
             rewriter.write(check.clauses)?;
+            rewriter.text.push(" ");
+            rewriter.write(check.locking)?;
             checks.push((at, rewriter.text.on_primary()));
         }
         Ok(checks)
