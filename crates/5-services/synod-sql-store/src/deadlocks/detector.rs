@@ -5,8 +5,8 @@
 //! be only one of several possible holders. Either way, the others would wait until their timeout.
 //!
 //! A running procedure is never the victim. Its handler could catch the interruption, which undoes only one
-//! statement, and commit the rest. Procedures wait only on the primary shard, and not for second connections, so
-//! a cycle that no server sees has another participant.
+//! statement, and commit the rest. Procedures wait only on the primary shard, and not for second connections,
+//! so a cycle that no server sees has another participant.
 //!
 //! The weaker the evidence for a cycle, the more rounds in a row must find it.
 

@@ -1,8 +1,8 @@
 //! Locks the rows that a locking query names, before the transaction takes its snapshot.
 //!
 //! A server locks such a row before it reads the query's other tables, which therefore show the commit of the
-//! lock's last holder. A query names a table's rows if its whole `WHERE` is about that table, or if the shards'
-//! `EXPLAIN` shows a lookup by a unique key.
+//! lock's last holder. A query names a table's rows if its whole `WHERE` is about that table, or if the
+//! shards' `EXPLAIN` shows a lookup by a unique key.
 
 use synod_mysql_wire::{SqlError, code};
 use synod_sql::{Context, Fetch, Gather, GatherOptions, Gathering};

@@ -120,7 +120,7 @@ impl Gathering<'_> {
         Some(self.rows_query(at, self.conditions(at).first()?, u64::MAX, FetchMode::Explained))
     }
 
-    /// The references that have filters, and whose locks the query waits for. Views have no keys, and are left out.
+    /// The references with filters and a unique key, which no view has, whose locks the query waits for.
     pub fn filtered_locks(&self) -> Vec<usize> {
         let tables = self.analysis.references.iter().enumerate().filter(|(_, table)| {
             !table.locking.is_empty()
