@@ -106,8 +106,8 @@ impl Statement {
         is(1, "table") && is(2, "status") && (!(is(3, "from") || is(3, "in")) || is_database(4))
     }
 
-    /// Whether it describes something by reading InnoDB tables. An `EXPLAIN` looks up unique keys, and MySQL
-    /// keeps its data dictionary in such tables.
+    /// Whether it is an `EXPLAIN`, `ANALYZE`, `DESCRIBE` or `SHOW` that may read InnoDB tables. An `EXPLAIN`
+    /// looks up unique keys, and MySQL keeps its data dictionary in InnoDB.
     pub fn describes_by_reading(&self, catalog: &Catalog) -> bool {
         const SUBJECTS: &str = "tables table columns fields index indexes keys databases schemas \
             triggers events procedure function collation character charset";

@@ -163,7 +163,8 @@ impl Run<'_, '_> {
         Ok(())
     }
 
-    /// Uses other connections if it would open a view. These do not see the session's temporary tables.
+    /// Runs an `EXPLAIN`, on other connections if it would take the transaction's snapshot. Those connections
+    /// do not see the session's temporary tables.
     pub async fn explain(&mut self, fetch: &Fetch) -> Result<Captured, SqlError> {
         if !self.session.describing_opens_view() {
             return self.fetch(fetch, u64::MAX).await;

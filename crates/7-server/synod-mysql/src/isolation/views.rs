@@ -86,7 +86,8 @@ impl Session<'_> {
             && may_wait_before_view(statement, catalog)
     }
 
-    /// Takes all locks of such a query in advance, if it names their rows. The views can then open together.
+    /// Locks the rows that a query of one shard names. Returns true if the query will lock no others, so that
+    /// all read views can open before it runs.
     pub async fn locks_before_views(
         &mut self,
         request: Request<'_>,
@@ -108,7 +109,7 @@ impl Session<'_> {
         Ok(has_all)
     }
 
-    /// Precedes such a statement, if it still has locks to take.
+    /// Postpones the opening of the read views until a statement that still has locks to take has run.
     pub async fn defer_views(&mut self, catalog: &Catalog, shard: ShardId) -> Result<(), SqlError> {
         if self.shards.snapshot_mode() == SnapshotMode::PerShard {
             self.watch_copies(catalog, &[shard]).await?;

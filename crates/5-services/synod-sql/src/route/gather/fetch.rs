@@ -120,7 +120,8 @@ impl Gathering<'_> {
         Some(self.rows_query(at, self.conditions(at).first()?, u64::MAX, FetchMode::Explained))
     }
 
-    /// The references with filters and a unique key, which no view has, whose locks the query waits for.
+    /// Returns the references that the query locks without `SKIP LOCKED`, and that have filters and a unique
+    /// key. The key rules out SQL views, whose own subqueries could take the snapshot.
     pub fn filtered_locks(&self) -> Vec<usize> {
         let tables = self.analysis.references.iter().enumerate().filter(|(_, table)| {
             !table.locking.is_empty()
@@ -145,7 +146,7 @@ impl Gathering<'_> {
         select.filter.is_some() && (select.limit.is_none() || table.page.is_some())
     }
 
-    /// How many tables the query locks. `None` if it has a table or a view that is no reference.
+    /// Returns how many tables the query locks, or `None` if the router does not know all its tables.
     pub fn locked_table_count(&self) -> Option<usize> {
         let references = &self.analysis.references;
         (references.len() == self.analysis.planner.statement.tables.len())

@@ -21,7 +21,7 @@ pub struct Page {
 pub struct Check {
     /// `None` if the select list does not affect the number of rows.
     pub head: Option<Span>,
-    /// From `FROM` to the limit.
+    /// These clauses run from `FROM` to the end of `LIMIT`.
     pub clauses: Span,
     /// Without this clause, the check would take the transaction's snapshot.
     pub locking: Span,
